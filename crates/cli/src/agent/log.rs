@@ -6,7 +6,7 @@
 //! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The count of dropped lines
 //!   is the only exception.
 
-use std::io::{self};
+use std::io;
 use std::sync::OnceLock;
 
 use headcount::Node;
@@ -56,13 +56,13 @@ fn without_openraft(filter: Targets) -> Targets {
 /// Parses a level, or a filter with levels for some modules.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
     // `Targets` would take a space for a part of a module name.
-    let trimmed = |part: &str| Vec::from_iter(part.split('=').map(str::trim)).join("=");
-    let text = Vec::from_iter(text.split(',').map(trimmed)).join(",");
+    let text = Vec::from_iter(text.split('=').map(str::trim)).join("=");
+    let separated = |part: &str| Vec::from_iter(part.split_whitespace()).join(",");
+    let text = Vec::from_iter(text.split(',').map(separated)).join(",");
     // `Targets` would take a misspelt level for a module name, and log only that module. It would take an empty string
     // for the level `error`.
     let is_level = |word: &str| !word.is_empty() && word.parse::<LevelFilter>().is_ok();
-    let is_clear =
-        |part: &str| (part.contains('=') && !part.contains(char::is_whitespace)) || is_level(part);
+    let is_clear = |part: &str| part.contains('=') || is_level(part);
     let filter = text.parse::<Targets>().ok().filter(|_| text.split(',').all(is_clear));
     let filter = match text.contains(OPENRAFT) {
         true => filter,
@@ -124,14 +124,8 @@ mod tests {
             assert_eq!(filter.would_enable("openraft::core", &Level::ERROR), is_logged, "{text}");
         }
         assert_eq!(filter(" headcount = debug, info "), filter("headcount=debug,info"));
-        for bad in [
-            "info headcount=debug",
-            "loud",
-            "headcount",
-            "info,headcount",
-            "headcount=loud",
-            "info,",
-        ] {
+        assert_eq!(filter("headcount=debug info"), filter("headcount=debug,info"));
+        for bad in ["loud", "headcount", "info,headcount", "headcount=loud", "info,"] {
             assert!(filter(bad).is_err_and(|error| error.contains("info")), "{bad}");
         }
     }

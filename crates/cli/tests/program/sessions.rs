@@ -200,9 +200,12 @@ fn only_a_request_without_settings_restores_those_of_an_expired_session() {
         let seen = member(&b, id).expect("seen");
         assert_eq!(json!([seen["tags"], seen["zone"], seen["serving"]]), expected);
     }
-    assert!(!a.log().contains("an empty PUT"));
+    eventually("the drain is named", || {
+        a.log().contains("restores an expired session as draining")
+    });
+    assert!(!a.log().contains("an empty PUT has created"));
     assert_eq!(put(&a, "unknown", "").0, 201);
-    eventually("the agent warns", || a.log().contains("an empty PUT"));
+    eventually("the agent warns", || a.log().contains("an empty PUT has created"));
 }
 
 #[test]

@@ -205,6 +205,15 @@ impl Sessions {
             None => {
                 let is_empty = settings == Settings::default();
                 let earlier = state.expired.get(id).filter(|_| is_empty).map(Expired::settings);
+                if let Some(serving) =
+                    earlier.as_ref().and_then(|it| it.serving).filter(|it| *it != Serving::Serving)
+                {
+                    // Not a lasting problem: the same process may have renewed late.
+                    tracing::event!(
+                        parent: crate::agent::log::node(), tracing::Level::WARN, session = id,
+                        "an empty PUT restores an expired session as {serving}; a new process must send its serving state"
+                    );
+                }
                 let session = self.create(&state, id, earlier.unwrap_or(settings)).await?;
                 if state.expired.remove(id).is_none() && is_empty {
                     // Not a lasting problem: a client may want the defaults.

@@ -258,6 +258,7 @@ fn a_running_cluster_of_0_1_2_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.2", 27_952);
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn commands_work_from_either_release_in_a_cluster_with_0_1_3() {
     let Some(older) = older("0.1.3") else { return };
@@ -390,6 +391,7 @@ fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
     }
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn watch_follows_an_agent_that_cannot_omit_old_failures() {
     let Some(older) = older("0.1.3") else { return };
@@ -398,6 +400,7 @@ fn watch_follows_an_agent_that_cannot_omit_old_failures() {
     assert_eq!(document["members"][0]["name"], "older");
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn forgetting_all_members_waits_for_free_bans_in_a_cluster_with_0_1_3() {
     let Some(older) = older("0.1.3") else { return };
@@ -435,6 +438,7 @@ fn plain_agent(older: &Path, flags: &[&str]) -> Agent {
     Agent::spawn("older", command)
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_detection_time_that_an_older_member_ignores_is_reported() {
     let Some(older) = older("0.1.3") else { return };

@@ -40,6 +40,7 @@ fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_member_of_0_1_3_relays_events() {
     program(); // A build may need the network.

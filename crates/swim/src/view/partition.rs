@@ -30,6 +30,8 @@ struct Group {
     accusers: BTreeSet<MemberId>,
     first: Time,
     last: Time,
+    /// An event has counted some of the members.
+    is_reported: bool,
 }
 
 impl Group {
@@ -93,8 +95,14 @@ impl Losses {
         let burst =
             self.burst.take_if(|burst| burst.last + shared.config.longest_period() <= now)?;
         let is_new = |id| shared.lost.lost_at(id) >= Some(burst.first);
-        let lost = self.latest.count(shared, is_new).max(self.earlier.count(shared, is_new));
-        (is_many(&lost) && lost * 2 >= burst.count).then_some(lost)
+        // Each member is pinged once in a period, so the verdicts of one partition may be a little over a period apart.
+        let is_continued = !self.latest.is_reported
+            && burst.first <= self.latest.first + shared.config.longest_period() * 3 / 2;
+        let of_latest = self.latest.count(shared, |id| is_continued || is_new(id));
+        let lost = of_latest.max(self.earlier.count(shared, is_new));
+        let is_partition = is_many(&lost) && lost * 2 >= burst.count;
+        self.latest.is_reported |= is_partition;
+        is_partition.then_some(lost)
     }
 
     /// Drops the members that are no longer missing, and those at whose address another member lives.
@@ -232,6 +240,19 @@ mod tests {
             let reports =
                 [999, 1_000, 2_000].map(|ms| losses.review(&shared, after(start_ms + ms)));
             assert_eq!(reports, [None, lost, None], "minute {minute}");
+        }
+    }
+
+    #[test]
+    fn a_verdict_just_after_a_burst_completes_it_unless_that_was_reported() {
+        for (first, ms, reports) in
+            [(1, 1_500, [None, Some(2)]), (1, 1_501, [None, None]), (2, 1_500, [Some(2), None])]
+        {
+            let (mut shared, mut losses) = (shared_state(10), Losses::default());
+            (1..=first).for_each(|place| fail(&mut shared, &mut losses, place, 0));
+            let early = losses.review(&shared, after(1_000));
+            fail(&mut shared, &mut losses, 5, ms);
+            assert_eq!([early, losses.review(&shared, after(3_000))], reports, "{first} {ms}");
         }
     }
 

@@ -18,9 +18,6 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
-        with:
-          # The upgrade tests build earlier releases.
-          fetch-depth: 0
       # Debian 12's Node.js is too old for the browser tests.
       - uses: actions/setup-node@v5
         with:

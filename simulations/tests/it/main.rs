@@ -1,7 +1,7 @@
 //! Tests of the simulator, and of whole clusters in it.
 
 // Some helpers serve only the tests of a higher tier.
-#![cfg_attr(not(feature = "system-tests"), allow(dead_code, unused_imports))]
+#![cfg_attr(not(feature = "release-tests"), allow(dead_code, unused_imports))]
 
 mod common;
 mod congestion;

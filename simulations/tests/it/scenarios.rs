@@ -111,7 +111,7 @@ fn the_readme_lists_every_scenario_and_whether_it_passes() {
 }
 
 /// Uses less virtual time than the scenario, since ten seconds are enough.
-#[cfg(feature = "system-tests")]
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_thousand_nodes_join_through_one_seed_within_ten_seconds() {
     let mut scenario = load("join-1000");
@@ -123,7 +123,7 @@ fn a_thousand_nodes_join_through_one_seed_within_ten_seconds() {
 
 /// Lifeguard (arXiv 1707.00788v2), table V: medians of first detection and full dissemination of a
 /// crash among 128 nodes.
-#[cfg(feature = "system-tests")]
+#[cfg(feature = "release-tests")]
 #[test]
 fn detection_times_match_the_published_ones() {
     for (detector, first, all) in [("swim", 12.44, 12.90), ("lifeguard", 12.45, 12.91)] {

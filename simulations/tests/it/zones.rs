@@ -200,7 +200,6 @@ fn a_lost_vouch_does_not_expel_a_small_site() {
 }
 
 /// The share of three minutes in which healthy nodes give work to the first `lossy` members.
-#[cfg(feature = "release-tests")]
 fn share_of_work((lossy, size): (usize, usize), (rate, direction): (f64, &str), seed: u64) -> f64 {
     let nodes = names(&Vec::from_iter(1..=lossy));
     let fault = format!(

@@ -53,7 +53,7 @@ mod proxies;
 #[cfg(feature = "system-tests")]
 mod redis;
 mod released;
-#[cfg(feature = "system-tests")]
+#[cfg(feature = "release-tests")]
 mod rolling_upgrade;
 #[cfg(feature = "system-tests")]
 mod seed_recipe;
@@ -66,7 +66,7 @@ mod soak;
 mod testing_guide;
 #[cfg(feature = "system-tests")]
 mod tonic;
-#[cfg(feature = "system-tests")]
+#[cfg(feature = "release-tests")]
 mod upgrade;
 #[cfg(feature = "system-tests")]
 mod watch;

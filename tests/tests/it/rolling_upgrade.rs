@@ -24,7 +24,6 @@ const TOMBSTONE_TTL_S: f64 = 2.0;
 
 /// When the seeds are upgraded.
 #[derive(Clone, Copy)]
-#[cfg_attr(not(feature = "release-tests"), expect(dead_code))]
 enum SeedOrder {
     First,
     Last,
@@ -166,11 +165,6 @@ macro_rules! upgrades {
 }
 
 upgrades! {
-    from_0_1_8_with_the_seeds_last_and_no_state_files: "0.1.8", Last, false;
-}
-
-#[cfg(feature = "release-tests")]
-upgrades! {
     from_0_1_3_with_the_seeds_last_and_no_state_files: "0.1.3", Last, false;
     from_0_1_3_with_the_seeds_last_and_state_files: "0.1.3", Last, true;
     from_0_1_3_with_the_seeds_first_and_no_state_files: "0.1.3", First, false;
@@ -190,6 +184,7 @@ upgrades! {
     from_0_1_7_with_the_seeds_last_and_no_state_files: "0.1.7", Last, false;
     from_0_1_7_with_the_seeds_first_and_state_files: "0.1.7", First, true;
     from_0_1_7_with_the_seeds_together: "0.1.7", Together, false;
+    from_0_1_8_with_the_seeds_last_and_no_state_files: "0.1.8", Last, false;
     from_0_1_8_with_the_seeds_first_and_state_files: "0.1.8", First, true;
     from_0_1_8_with_the_seeds_together: "0.1.8", Together, false;
 }

@@ -224,7 +224,6 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
     cluster
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_0_is_upgraded_and_rolled_back() {
     let Some(older) = older("0.1.0") else { return };
@@ -246,19 +245,16 @@ fn upgrade_and_roll_back_with_a_value(release: &str, port: u16) {
     eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_1_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.1", 27_951);
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_2_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.2", 27_952);
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn commands_work_from_either_release_in_a_cluster_with_0_1_3() {
     let Some(older) = older("0.1.3") else { return };
@@ -298,31 +294,26 @@ fn commands_work_from_either_release_in_a_cluster_with_0_1_3() {
     }
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_3_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.3", 27_953);
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_4_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.4", 27_954);
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_5_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.5", 27_955);
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_6_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.6", 27_956);
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_running_cluster_of_0_1_7_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.7", 27_957);
@@ -334,7 +325,6 @@ fn a_running_cluster_of_0_1_8_is_upgraded_and_rolled_back() {
 }
 
 /// Later releases report their health.
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
     for older in ["0.1.0", "0.1.1"].into_iter().filter_map(older) {
@@ -391,7 +381,6 @@ fn a_node_of_a_release_is_inspected_and_never_called_healthy() {
     }
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn watch_follows_an_agent_that_cannot_omit_old_failures() {
     let Some(older) = older("0.1.3") else { return };
@@ -400,7 +389,6 @@ fn watch_follows_an_agent_that_cannot_omit_old_failures() {
     assert_eq!(document["members"][0]["name"], "older");
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn forgetting_all_members_waits_for_free_bans_in_a_cluster_with_0_1_3() {
     let Some(older) = older("0.1.3") else { return };
@@ -438,7 +426,6 @@ fn plain_agent(older: &Path, flags: &[&str]) -> Agent {
     Agent::spawn("older", command)
 }
 
-#[cfg(feature = "release-tests")]
 #[test]
 fn a_detection_time_that_an_older_member_ignores_is_reported() {
     let Some(older) = older("0.1.3") else { return };

@@ -48,6 +48,7 @@ fn crashed_nodes_are_pinged_within_a_few_periods() {
     });
 }
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn long_cuts_cause_failures_and_short_pauses_do_not() {
     for_each_detector("toggle-40s", |row| {

@@ -2,6 +2,7 @@
 
 use headcount_sim::warning::{Decline, WarningTrial, play};
 
+#[cfg(feature = "release-tests")]
 #[test]
 fn a_dying_link_raises_an_early_alarm_and_runs_are_repeatable() {
     // The documented recall is 0.8, so a few runs say little.

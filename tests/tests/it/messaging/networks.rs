@@ -6,7 +6,6 @@ use headcount_tests::{Agent, cluster_name, eventually, in_namespace, program};
 use tokio::runtime::Runtime;
 
 use super::{Site, await_members, finish};
-use crate::upgrade::older;
 
 #[test]
 fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
@@ -44,7 +43,7 @@ fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
 #[test]
 fn a_member_of_0_1_3_relays_events() {
     program(); // A build may need the network.
-    let Some(released) = older("0.1.3") else { return };
+    let Some(released) = crate::upgrade::older("0.1.3") else { return };
     in_namespace("a_member_of_0_1_3_relays_events", |net| {
         let site = Site::new();
         let mut relay = Command::new(released);

@@ -14,6 +14,7 @@ pub struct DoubtView {
     /// The number of peers that a node expects while it is alone, and otherwise 0.
     pub silent_peers: usize,
     /// The names of the peers that the node has stopped expecting since it last heard any peer.
+    #[serde(default)]
     pub gone_peers: Vec<String>,
 }
 

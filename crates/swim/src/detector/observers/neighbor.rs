@@ -49,7 +49,7 @@ impl FailureDetector {
         }
     }
 
-    /// Tells a subject of a suspicion whose accuser could not ask this node. Gossip may spend all its copies on cut links.
+    /// Forwards a suspicion to the suspect if the accuser is unreachable. Gossip may spend all its copies on cut links.
     pub(in crate::detector) fn forward_suspicion(
         &self,
         cx: &mut Context<'_>,

@@ -95,9 +95,10 @@ impl Losses {
         let burst =
             self.burst.take_if(|burst| burst.last + shared.config.longest_period() <= now)?;
         let is_new = |id| shared.lost.lost_at(id) >= Some(burst.first);
-        // Each member is pinged once in a period, so the verdicts of one partition may be a little over a period apart.
+        // This side knows only its own last acks, so the verdicts of one partition may be several periods apart. Half a
+        // detection time is also the tolerance of `Group::admits`.
         let is_continued = !self.latest.is_reported
-            && burst.first <= self.latest.first + shared.config.longest_period() * 3 / 2;
+            && burst.first <= self.latest.first + shared.config.detection_time / 2;
         let of_latest = self.latest.count(shared, |id| is_continued || is_new(id));
         let lost = of_latest.max(self.earlier.count(shared, is_new));
         let is_partition = is_many(&lost) && lost * 2 >= burst.count;
@@ -246,13 +247,13 @@ mod tests {
     #[test]
     fn a_verdict_just_after_a_burst_completes_it_unless_that_was_reported() {
         for (first, ms, reports) in
-            [(1, 1_500, [None, Some(2)]), (1, 1_501, [None, None]), (2, 1_500, [Some(2), None])]
+            [(1, 2_500, [None, Some(2)]), (1, 2_501, [None, None]), (2, 2_500, [Some(2), None])]
         {
             let (mut shared, mut losses) = (shared_state(10), Losses::default());
             (1..=first).for_each(|place| fail(&mut shared, &mut losses, place, 0));
             let early = losses.review(&shared, after(1_000));
             fail(&mut shared, &mut losses, 5, ms);
-            assert_eq!([early, losses.review(&shared, after(3_000))], reports, "{first} {ms}");
+            assert_eq!([early, losses.review(&shared, after(4_000))], reports, "{first} {ms}");
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_health::MissingCause;
 use headcount_state::Status;
-use headcount_swim::{Engine, Event};
+use headcount_swim::{Config, Engine, Event};
 
 use crate::net::{Net, address, config, identity};
 use crate::observers::{count, secs};
@@ -81,4 +81,24 @@ fn both_sides_of_an_uneven_partition_name_it_also_after_another_death() {
         assert_eq!(net.count(at, Status::Failed), if at < 7 { 53 } else { 8 }, "at {at}");
         assert_eq!(diagnosis(&mut net, at).0, Some(MissingCause::CutOff), "at {at}");
     }
+}
+
+#[test]
+fn a_partition_of_two_members_is_reported_whenever_it_opens() {
+    let short_period = config().with_period(Duration::from_millis(300));
+    let mut unreported = Vec::new();
+    for config in [config(), Config { detection_time: secs(3), ..short_period }] {
+        for step in 0..100 {
+            let mut net = Net::converged(5, &config);
+            net.streams_hang = true;
+            net.run(config.period * (12 + step) / 3);
+            net.passes = Box::new(|from, to| (from < 3) == (to < 3));
+            net.run(secs(20));
+            let diagnoses = [0, 1, 2].map(|at| diagnosis(&mut net, at));
+            if diagnoses != [(Some(MissingCause::CutOff), 1); 3] {
+                unreported.push((config.period, step, diagnoses));
+            }
+        }
+    }
+    assert_eq!(unreported, []);
 }

@@ -233,6 +233,17 @@ mod tests {
     }
 
     #[test]
+    fn only_the_problems_of_the_member_are_listed() {
+        let problems = vec![
+            problem("lossy_link", Some("n2"), ["n2 loses pings", "check it"]),
+            problem("lossy_link", Some("n3"), ["n3 loses pings", "check it"]),
+        ];
+        let view = View { problems, ..view(vec![member("n2", "alive")]) };
+        let shown = text(&view.members[0], VitalsView::default(), None, &view, &Terminal::PLAIN);
+        assert!(shown.contains("\n  n2 loses pings") && !shown.contains("n3 loses"), "{shown}");
+    }
+
+    #[test]
     fn a_node_outside_its_cluster_does_not_show_itself_as_up() {
         let members = vec![member("n1", "alive"), member("n2", "alive")];
         let outside = View { joined: false, ..view(members) };

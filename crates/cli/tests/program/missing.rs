@@ -104,6 +104,7 @@ fn all_members_that_are_down_are_forgotten_at_once_although_all_bans_are_in_use(
     eventually("two are missing", || missing(2));
     assert_refused(&["forget", "--all-down", "--agent", &a.http], &["2 members", "--yes"]);
     assert_refused(&["forget", "c", "--all-down", "--agent", &a.http], &["--all-down"]);
+    assert_refused(&["forget", "typo", "--yes", "--agent", &a.http], &["typo", "is unknown"]);
 
     for number in 0..headcount_wire::MAX_BANS {
         let ban = json!({"name": format!("x{number}"), "for": "1h", "reason": ""});

@@ -62,6 +62,17 @@ fn events_of_restarted_nodes_are_counted_or_named() {
 }
 
 #[test]
+fn a_rule_that_applies_to_no_process_says_why() {
+    for (limit, hint) in
+        [("at_most = 99", "if every node restarts"), ("at_least = 1", "applies only to nodes")]
+    {
+        let rule = format!("expect={{ events = [{{ kind = 'joined', {limit} }}] }}");
+        assert_prints("rolling-deploy", &[&rule], 1, hint);
+        assert!(!run("cluster", &[&rule], 0).contains(hint));
+    }
+}
+
+#[test]
 fn a_rule_can_name_each_event_or_is_refused_with_the_reason() {
     let absent = ["snapshot", "gap", "missing", "removed", "census"];
     let rules = Event::NAMES

@@ -118,3 +118,29 @@ fn for_inspector(problem: Problem) -> Problem {
     Problem::custom(kind, message)
         .with_remedy("read the details in its log; they are not sent over the network")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_inspector_learns_what_has_failed_but_no_details() {
+        for (kind, subject) in [
+            ("check_failing", "health check"),
+            ("configuration", "configuration file"),
+            ("history_file", "history file"),
+            ("hook_warning", "a hook"),
+            ("key_file", "key file"),
+            ("no_leader", "no leader"),
+            ("seed_source", "seed file"),
+            ("seed_unresolved", "host name"),
+            ("state_file", "state file"),
+            ("voters", "lease"),
+            ("disk_full", "disk_full"),
+        ] {
+            let sent = for_inspector(Problem::custom(kind, "password").with_remedy("password"));
+            assert!(sent.kind == kind && sent.message.contains(subject), "{sent:?}");
+            assert!(!sent.text.contains("password"), "{sent:?}");
+        }
+    }
+}

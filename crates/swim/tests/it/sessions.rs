@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headcount_swim::{Engine, Event, QuorumVerdict};
+use headcount_wire::Body;
 
 use crate::net::{Net, address, config, identity, name};
 
@@ -34,6 +35,18 @@ fn cut_off_agent() -> Net {
 fn an_agent_with_only_its_sessions_left_misses_its_peers_and_is_not_isolated() {
     let mut net = cut_off_agent();
     assert_eq!((net.engine(0).cluster_health().missing, net.engine(0).is_isolated()), (2, false));
+}
+
+#[test]
+fn an_agent_that_hears_other_hosts_sends_few_extra_pings() {
+    let mut net = agent_with_sessions(12);
+    net.log.clear();
+    net.run(SETTLE);
+    let [agent, other] = [0, 4].map(|node| {
+        let sent = net.log.iter().filter(|(_, from, _)| *from == node);
+        sent.filter(|(.., message)| matches!(message.body, Body::Ping { .. })).count()
+    });
+    assert!(agent < other * 3 / 2, "{agent} pings against {other}");
 }
 
 #[test]

@@ -69,12 +69,16 @@ fn silent_backends_stay_with_a_session_and_after_a_restart_and_killed_ones_go() 
     a.put_session("job", &json!({"ttl": "10m", "tags": {"http": ":90"}}));
     let watch = |file: &str| folder.watch(&format!("{PROXY} {file}"), "");
     let _watchers = ["open", "closed --fail-open=false"].map(watch);
+    let _by_status = folder.watch(&(PROXY.replace("--serving", "--status alive") + " alive"), "");
     eventually("all are listed", || backends_listed(&folder, &a, ":71") == 4);
+    folder.wait_for("alive", ":81");
 
     let processes = peers.each_ref().map(|agent| agent.process.id());
     assert!(signal_all("STOP", &processes));
     eventually("the peers have failed", || failed(&a) == 2);
     assert_eq!(backends_listed(&folder, &a, ":72"), 4);
+    folder.wait_for("alive", ":72");
+    assert!(folder.read("alive").contains(":81"), "{}", folder.read("alive"));
 
     folder.write("late", "server 127.0.0.1:81;");
     let _late_watcher = watch("late");

@@ -69,6 +69,17 @@ fn a_bad_link_stays_reported_across_measurements_until_five_pings_are_answered()
 }
 
 #[test]
+fn five_scattered_acks_end_the_mark_of_a_lossy_link_unless_the_loss_was_heavy() {
+    fn is_lucky(ping: &Ping) -> bool {
+        (30..35).any(|second| ping.sent == START + second * SEC)
+    }
+    let after_three_acks = measured(|ping| ping.sent < after(1_500) || is_lucky(ping), 45);
+    let after_four_acks = measured(|ping| ping.sent < after(2_000) || is_lucky(ping), 45);
+    assert!(after_three_acks.detector.is_unreachable(id(SUBJECT)));
+    assert!(!after_four_acks.detector.is_unreachable(id(SUBJECT)));
+}
+
+#[test]
 fn an_unreachable_member_is_reachable_after_its_restart_but_not_after_a_refutation() {
     let restarted = Life { generation: 2, ..life(20) };
     for (life, is_unreachable) in [(life(SUBJECT), true), (restarted, false)] {

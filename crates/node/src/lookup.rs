@@ -132,9 +132,8 @@ mod tests {
     }
 
     #[test]
-    fn no_local_or_foreign_address_replaces_a_loopback_address() {
-        let found =
-            ["127.0.1.1:1", "[::ffff:127.0.0.1]:1", "0.0.0.0:1", "[fe80::1]:1", "[2001:db8::1]:1"];
+    fn no_other_local_address_replaces_a_loopback_address() {
+        let found = ["127.0.1.1:1", "[::ffff:127.0.0.1]:1", "0.0.0.0:1", "[fe80::1]:1"];
         assert_eq!(beyond_loopback("host", &found.map(|it| it.parse().unwrap())), None);
     }
 

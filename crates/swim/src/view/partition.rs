@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use headcount_state::{ChangeKind, MemberId, Reason, Time};
 
+use crate::config::Config;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::SharedState;
 
@@ -95,10 +96,8 @@ impl Losses {
         let burst =
             self.burst.take_if(|burst| burst.last + shared.config.longest_period() <= now)?;
         let is_new = |id| shared.lost.lost_at(id) >= Some(burst.first);
-        // This side knows only its own last acks, so the verdicts of one partition may be several periods apart. Half a
-        // detection time is also the tolerance of `Group::admits`.
         let is_continued = !self.latest.is_reported
-            && burst.first <= self.latest.first + shared.config.detection_time / 2;
+            && burst.first <= self.latest.first + verdict_spread(&shared.config);
         let of_latest = self.latest.count(shared, |id| is_continued || is_new(id));
         let lost = of_latest.max(self.earlier.count(shared, is_new));
         let is_partition = is_many(&lost) && lost * 2 >= burst.count;
@@ -146,6 +145,12 @@ impl Losses {
         let burst = self.burst.get_or_insert(Burst { count: 0, first: now, last: now });
         (burst.count, burst.last) = (burst.count + 1, now);
     }
+}
+
+/// How far apart two verdicts may be to share the event of a partition. Each observer counts the silence from its own last
+/// ack, which adds about a period of error. Deaths that are half a detection time apart should not share an event.
+fn verdict_spread(config: &Config) -> Duration {
+    (config.detection_time / 2).saturating_sub(config.period).max(config.longest_period() * 3 / 2)
 }
 
 /// The addresses that are in both lists. Only the short list is sorted, and by integers, which compare faster than
@@ -247,13 +252,13 @@ mod tests {
     #[test]
     fn a_verdict_just_after_a_burst_completes_it_unless_that_was_reported() {
         for (first, ms, reports) in
-            [(1, 2_500, [None, Some(2)]), (1, 2_501, [None, None]), (2, 2_500, [Some(2), None])]
+            [(1, 1_500, [None, Some(2)]), (1, 1_501, [None, None]), (2, 1_500, [Some(2), None])]
         {
             let (mut shared, mut losses) = (shared_state(10), Losses::default());
             (1..=first).for_each(|place| fail(&mut shared, &mut losses, place, 0));
             let early = losses.review(&shared, after(1_000));
             fail(&mut shared, &mut losses, 5, ms);
-            assert_eq!([early, losses.review(&shared, after(4_000))], reports, "{first} {ms}");
+            assert_eq!([early, losses.review(&shared, after(3_000))], reports, "{first} {ms}");
         }
     }
 

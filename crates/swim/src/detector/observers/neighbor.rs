@@ -20,12 +20,20 @@ const CANDIDATES: usize = 8;
 /// A common neighbor is asked for this many periods after its last vouch.
 const KEPT_PERIODS: u32 = 60;
 
+/// While members keep vouching, searches are this many periods apart. Among many cuts, no single member reaches all sides,
+/// so every investigation would search. In between, the earlier voucher is asked instead.
+const SEARCH_GAP_PERIODS: u32 = 10;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CommonNeighbor {
     /// The member that last vouched for a member that is silent here, and when.
     voucher: Option<(MemberId, Time)>,
+    /// The voucher before that one. It may be the common neighbor of another cut.
+    earlier_voucher: Option<MemberId>,
     /// When such a voucher last found a member silent too.
     missed: Option<Time>,
+    /// When random members were last asked.
+    searched: Option<Time>,
 }
 
 impl FailureDetector {
@@ -40,7 +48,9 @@ impl FailureDetector {
         let neighbor = &mut self.common_neighbor;
         match finding {
             Finding::Vouch if self.records.link(subject).is_silent() => {
-                neighbor.voucher = Some((witness, now))
+                let replaced = neighbor.voucher.replace((witness, now)).map(|(id, _)| id);
+                neighbor.earlier_voucher =
+                    replaced.filter(|id| *id != witness).or(neighbor.earlier_voucher);
             }
             Finding::Confirm if neighbor.voucher.is_some_and(|(id, _)| id == witness) => {
                 neighbor.missed = Some(now)
@@ -69,7 +79,7 @@ impl FailureDetector {
 
     /// The members to ask in this stage in addition to those that are `chosen`.
     pub(super) fn neighbors_to_ask(
-        &self,
+        &mut self,
         cx: &mut Context<'_>,
         subject: MemberId,
         stage: Stage,
@@ -79,11 +89,17 @@ impl FailureDetector {
             return Vec::new();
         }
         let lately = cx.now - self.timing.period * KEPT_PERIODS;
-        let CommonNeighbor { voucher, missed } = self.common_neighbor;
+        let CommonNeighbor { voucher, earlier_voucher, missed, searched } = self.common_neighbor;
         let known = voucher.filter(|(_, at)| *at >= lately).map(|(id, _)| id);
-        let needs_search = known.is_none_or(|id| self.is_doubted(id)) || missed >= Some(lately);
-        let known =
-            known.filter(|id| *id != subject && !chosen.contains(id) && !self.is_doubted(*id));
+        let gap_start = Some(cx.now - self.timing.period * SEARCH_GAP_PERIODS);
+        let is_too_soon = searched > gap_start && voucher.map(|(_, at)| at) > gap_start;
+        let has_missed = missed >= Some(lately);
+        let needs_search =
+            known.is_none_or(|id| self.is_doubted(id)) || (has_missed && !is_too_soon);
+        let earlier = earlier_voucher.filter(|_| has_missed && !needs_search);
+        let may_ask =
+            |id: &MemberId| *id != subject && !chosen.contains(id) && !self.is_doubted(*id);
+        let known: Vec<MemberId> = known.into_iter().chain(earlier).filter(may_ask).collect();
         let mut neighbors = Vec::new();
         if needs_search
             && stage == Stage::Rest
@@ -93,8 +109,35 @@ impl FailureDetector {
             let mut excluded = self.records.select(MemberRecord::is_unreachable);
             excluded.extend(chosen.iter().chain(&known));
             cx.peers.sample(cx.rng, CANDIDATES, &excluded, &mut neighbors);
+            self.common_neighbor.searched = Some(cx.now);
         }
         neighbors.extend(known);
         neighbors
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shared::fixture::{START, after, id, shared_state};
+
+    #[test]
+    fn searches_are_ten_periods_apart_only_while_members_keep_vouching() {
+        let mut shared = shared_state(40);
+        let mut detector = FailureDetector::new(&shared.config, START);
+        detector.records.entry(id(1)).bad_link_since = Some(START);
+        (0..2).for_each(|_| detector.records.entry(id(1)).link.unanswered());
+        detector.note_neighbor(START, id(3), id(1), Finding::Vouch);
+        let searches = (0..28).filter(|second: &u64| {
+            let now = after(second * 1_000);
+            if *second <= 15 {
+                detector.note_neighbor(now, id(2), id(1), Finding::Vouch);
+            }
+            detector.note_neighbor(now, id(2), id(1), Finding::Confirm);
+            let asked = detector.neighbors_to_ask(&mut shared.at(now), id(1), Stage::Rest, &[]);
+            assert!(asked.contains(&id(2)));
+            asked != [id(2), id(3)]
+        });
+        assert_eq!(Vec::from_iter(searches), [0, 10, 20, 25, 26, 27]);
     }
 }

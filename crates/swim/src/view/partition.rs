@@ -148,7 +148,8 @@ impl Losses {
 }
 
 /// How far apart two verdicts may be to share the event of a partition. Each observer counts the silence from its own last
-/// ack, which adds about a period of error. Deaths that are half a detection time apart should not share an event.
+/// ack, which adds about a period of error. Deaths that are half a detection time apart should not share an event,
+/// unless pings are so rare that the verdicts of one partition are that far apart too.
 fn verdict_spread(config: &Config) -> Duration {
     (config.detection_time / 2).saturating_sub(config.period).max(config.longest_period() * 3 / 2)
 }

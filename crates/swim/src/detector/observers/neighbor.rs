@@ -17,7 +17,7 @@ use crate::shared::outbox::{GOSSIP, Outgoing};
 /// The random members that are asked about an unreachable member, in search of a common neighbor.
 const CANDIDATES: usize = 8;
 
-/// A common neighbor is asked for this many periods after its last vouch.
+/// The latest voucher is asked for this many periods after its last vouch.
 const KEPT_PERIODS: u32 = 60;
 
 /// While members keep vouching, searches are this many periods apart. Among many cuts, no single member reaches all sides,
@@ -28,9 +28,9 @@ const SEARCH_GAP_PERIODS: u32 = 10;
 pub(crate) struct CommonNeighbor {
     /// The member that last vouched for a member that is silent here, and when.
     voucher: Option<(MemberId, Time)>,
-    /// The voucher before that one. It may be the common neighbor of another cut.
+    /// The previous voucher, however long ago it vouched. It may be the common neighbor of another cut.
     earlier_voucher: Option<MemberId>,
-    /// When such a voucher last found a member silent too.
+    /// When the latest voucher last found a member silent too.
     missed: Option<Time>,
     /// When random members were last asked.
     searched: Option<Time>,
@@ -135,8 +135,9 @@ mod tests {
             }
             detector.note_neighbor(now, id(2), id(1), Finding::Confirm);
             let asked = detector.neighbors_to_ask(&mut shared.at(now), id(1), Stage::Rest, &[]);
-            assert!(asked.contains(&id(2)));
-            asked != [id(2), id(3)]
+            let is_search = asked.len() == CANDIDATES + 1;
+            assert!(is_search || asked == [id(2), id(3)], "{asked:?}");
+            is_search
         });
         assert_eq!(Vec::from_iter(searches), [0, 10, 20, 25, 26, 27]);
     }

@@ -62,7 +62,7 @@
 //!   - Why: No observer may reach both sides.
 //!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
 //! - While reachable members keep vouching, random members are asked once in ten periods, and the last two vouchers in between.
-//!   - Why: Among many cuts, every investigation would ask them.
+//!   - Why: Among many cuts, every investigation would ask random members.
 //!   - Test: `searches_are_ten_periods_apart_only_while_members_keep_vouching`.
 //! - If nobody answers, the questions are repeated, and late answers count.
 //!   - Why: Answers over TCP, or about a member that the witness has never pinged, take longer.

@@ -26,7 +26,7 @@ const SEARCH_GAP_PERIODS: u32 = 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CommonNeighbor {
-    /// The member that last vouched for a member that is silent here, and when.
+    /// The latest voucher: the member that last vouched for a member that is silent here, and when.
     voucher: Option<(MemberId, Time)>,
     /// The previous voucher, however long ago it vouched. It may be the common neighbor of another cut.
     earlier_voucher: Option<MemberId>,

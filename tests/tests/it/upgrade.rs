@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The number and the commit of each release.
-const RELEASES: [(&str, &str); 9] = [
+const RELEASES: [(&str, &str); 10] = [
     ("0.1.0", "6174293"),
     ("0.1.1", "3fb17be"),
     ("0.1.2", "c4d05c6"),
@@ -21,6 +21,7 @@ const RELEASES: [(&str, &str); 9] = [
     ("0.1.6", "34d0e46"),
     ("0.1.7", "b9178e0"),
     ("0.1.8", "866692e"),
+    ("0.1.9", "0fdeec4"),
 ];
 
 /// The first three are the voters. The last one leads a group.
@@ -322,6 +323,11 @@ fn a_running_cluster_of_0_1_7_is_upgraded_and_rolled_back() {
 #[test]
 fn a_running_cluster_of_0_1_8_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.8", 27_958);
+}
+
+#[test]
+fn a_running_cluster_of_0_1_9_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.9", 27_959);
 }
 
 /// Later releases report their health.

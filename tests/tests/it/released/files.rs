@@ -225,6 +225,19 @@ fn the_files_stored_by_0_1_8_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_files_stored_by_0_1_9_are_read() {
+    let stored = Stored {
+        release: "0.1.9",
+        key_id: "a4",
+        last_token: 1_798_884_290_471,
+        ban_until_ms: 3_376_764_302_662,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headcount::config::Detector;
+use headcount::inspector::DoubtView;
 use headcount::ownership::Assignment;
 use headcount::testing::Cluster;
 use headcount::{Builder, Doubt, Node, Serving};
@@ -140,6 +141,23 @@ async fn each_state_has_its_doubt_and_its_keys() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_was_gone_in_one_silence_is_not_gone_in_the_next() {
+    let silent_and_gone =
+        |node: &Node| DoubtView::of(node).map(|it| (it.silent_peers, it.gone_peers));
+    let mut scene = Scene::after("peers wait cut kill-a start wait", Detector::Observers).await;
+    scene.node().forget(&["b"]).await.unwrap();
+    scene.step("wait").await;
+    assert_eq!(silent_and_gone(scene.node()), Some((1, vec!["b".to_owned()])));
+
+    scene.step("heal").await;
+    scene.cluster.agreement().await;
+    for step in ["wait", "cut", "wait"] {
+        scene.step(step).await;
+    }
+    assert_eq!(silent_and_gone(scene.node()), Some((2, vec![])));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_agent_with_sessions_is_in_doubt_only_when_cut_off_and_before_it_fails_a_peer() {
     for detector in Detector::ALL {
         for sessions in [1, 20] {
@@ -219,6 +237,17 @@ async fn nodes_that_restart_together_do_not_wait_for_a_saved_peer_that_has_ended
         Scene::after("peers wait kill-c wait kill-a kill-b start", Detector::Observers).await;
     scene.cluster.add("b", |builder| builder).await;
     timeout(SECOND, scene.node().store().first_sync()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_restart_together_do_not_wait_for_a_saved_peer_at_its_old_address() {
+    let mut scene =
+        Scene::after("peers wait cut kill-a kill-b kill-c start", Detector::Observers).await;
+    for name in PEERS {
+        scene.cluster.add(&format!("moved-{name}"), |builder| builder.name(name)).await;
+    }
+    timeout(SECOND, scene.node().store().first_sync()).await.unwrap();
+    assert!(scene.node().store().is_synchronized());
 }
 
 #[tokio::test(start_paused = true)]

@@ -31,6 +31,7 @@ mod overload;
 mod own_writes;
 mod ownership;
 mod problems;
+mod readiness;
 mod restarts;
 #[cfg(feature = "system-tests")]
 mod steady_writes;

@@ -95,3 +95,31 @@ async fn a_lone_node_has_no_problem_once_its_last_old_peer_is_forgotten() {
     sleep(SETTLE).await;
     assert_eq!(alone.problems(), []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn forgetting_a_saved_peer_keeps_an_address_that_a_live_member_has_now() {
+    let (network, disk) = (Network::new(0), tempfile::tempdir().expect("a folder"));
+    let nodes = [start(&network, &disk, 1, 1, &[]).await, start(&network, &disk, 2, 1, &[1]).await];
+    sleep(SETTLE).await;
+    for node in &nodes {
+        node.shutdown().await;
+    }
+
+    // Without seeds or a state file, the successor can be found only through the saved address.
+    let start_successor = async || {
+        let key = Key::from_bytes([1; Key::BYTES]).to_text();
+        let builder = Node::builder("c").name("successor").keys(key);
+        builder.start_on(network.bind(address(2))).await.expect("it starts")
+    };
+    let successor = start_successor().await;
+    let node = start(&network, &disk, 1, 1, &[]).await;
+    sleep(SETTLE).await;
+    assert_eq!(node.forget(&["n2"]).await.expect("it runs").len(), 1);
+
+    successor.leave(LEAVE).await;
+    successor.shutdown().await;
+    sleep(SETTLE).await;
+    let _successor = start_successor().await;
+    sleep(SETTLE).await;
+    assert_eq!(node.members().live_len(), 2);
+}

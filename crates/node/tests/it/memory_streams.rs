@@ -46,3 +46,20 @@ async fn an_attempt_to_connect_is_repeated_a_second_after_it_met_a_cut() {
     result.expect("the second attempt connects");
     assert_eq!(start.elapsed().as_secs(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rejecting_link_refuses_connections_in_one_direction_until_it_heals() {
+    let mut cluster = Cluster::new(1);
+    let a = cluster.add("a", |builder| builder).await;
+    let b = cluster.add("b", |_| headcount::Node::builder("testing").name("b")).await;
+    let deadline = Duration::from_millis(500);
+    cluster.reject(["a"], ["b"]);
+    for (from, to, is_refused) in [(&a, &b, true), (&b, &a, false)] {
+        let begun = Instant::now();
+        assert_eq!(from.join([to.address()], deadline).await.members(), 0);
+        assert_eq!(begun.elapsed() < deadline, is_refused);
+    }
+
+    cluster.heal();
+    assert!(a.join([b.address()], deadline).await.members() > 0);
+}

@@ -103,6 +103,7 @@ pub mod lookup;
 pub mod metrics;
 mod node;
 pub mod ownership;
+mod presence;
 mod problem;
 pub mod quorum;
 mod random;

@@ -132,6 +132,8 @@ pub use detector::outputs::Link;
 pub use engine::Engine;
 #[doc(hidden)]
 pub use engine::facts::StoredFacts;
+#[doc(hidden)]
+pub use engine::host_contact::MemberEnd;
 pub use engine::own::{Error, Identity};
 #[doc(hidden)]
 pub use engine::snapshots::Snapshots;

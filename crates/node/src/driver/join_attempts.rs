@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_swim::{SeedError, StreamId, StreamOpen};
-use headcount_wire::RefuseCode;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
 use super::seed_search::{NextSeeds, SeedSearch};
 use crate::discovery::seeds::ResolvedSeeds;
+use crate::presence::SeedList;
 use crate::problem::seeds::{SeedProblems, seed_is_itself};
-use crate::problem::{LogFields, Problem, ProblemKind, ProblemReporter};
+use crate::problem::{LogFields, Problem};
 use crate::shared::command::SeedAnswer;
 use crate::transport::cause::Cause;
 use crate::transport::udp::canonical;
@@ -50,27 +50,6 @@ pub(crate) struct JoinAttempts {
     /// Seeds through which this node last reached itself, and how often in a row. They are still tried: behind a
     /// load balancer's address, another member may answer next time.
     reached_self: BTreeMap<SocketAddr, u32>,
-    joined: bool,
-    /// Not ready before it sees this many members.
-    expected: usize,
-    /// It has seen so many.
-    complete: bool,
-    /// A seed has let this node in, or it began the cluster.
-    let_in: bool,
-    /// When this node first knew another member.
-    first_peer: Option<Instant>,
-    /// A seed has refused this node.
-    refused: bool,
-    /// The only seed, if it is an IP address. This node begins a cluster if that becomes its own address.
-    only_seed: Option<SocketAddr>,
-    /// This node begins a cluster if its seeds all lead to itself.
-    may_found: bool,
-    /// For how long it looks for the peers of its last run before that. `None`: it knows of none.
-    old_peers_time: Option<Duration>,
-    /// When this node begins a cluster, unless it finds the peers of its last run before.
-    alone_at: Option<Instant>,
-    /// Reports that it found none of them.
-    alone: Option<ProblemReporter>,
 }
 
 #[derive(Debug)]
@@ -99,22 +78,7 @@ impl JoinAttempts {
             problems: SeedProblems::default(),
             causes: BTreeMap::new(),
             reached_self: BTreeMap::new(),
-            joined: false,
-            expected: 0,
-            complete: true,
-            let_in: false,
-            first_peer: None,
-            refused: false,
-            only_seed: None,
-            may_found: false,
-            old_peers_time: None,
-            alone_at: None,
-            alone: None,
         }
-    }
-
-    pub(crate) fn set_only_seed(&mut self, seed: Option<SocketAddr>) {
-        self.only_seed = seed;
     }
 
     pub(crate) fn set_bound(&mut self, bound: SocketAddr) {
@@ -124,43 +88,6 @@ impl JoinAttempts {
     /// The operator has chosen this node's port, so its seeds may use the same port.
     pub(crate) fn set_chosen_port(&mut self, port: u16) {
         self.problems.own_port = Some(port);
-    }
-
-    pub(crate) fn set_may_found(&mut self, may_found: bool) {
-        self.may_found = may_found;
-    }
-
-    /// This node looks for the peers of its last run for this time, before it begins a cluster.
-    pub(crate) fn look_for_old_peers(&mut self, time: Duration, reporter: ProblemReporter) {
-        (self.old_peers_time, self.alone) = (Some(time), Some(reporter));
-    }
-
-    /// No seed leads to another node, so this node begins a cluster.
-    pub(crate) fn has_no_other_seeds(&mut self) {
-        match self.old_peers_time {
-            Some(time) => _ = self.alone_at.get_or_insert(Instant::now() + time),
-            None => {
-                tracing::info!(target: LOG_TARGET, "this node has no other seeds, so it starts a cluster of one");
-                self.set_founder();
-            }
-        }
-    }
-
-    /// Begins a cluster if no peer of the last run was found in time.
-    pub(crate) fn begin_alone(&mut self, now: Instant) {
-        if self.alone_at.is_some_and(|at| at <= now) {
-            self.alone_at = None;
-            if !self.joined {
-                let message = "no peer of the last run answers, and there are no other seeds, so this node is a cluster of \
-                               one until they do";
-                let remedy =
-                    "start them, or stop this node and delete its state file if they are gone";
-                if let Some(alone) = &self.alone {
-                    alone.set(Some(Problem::public(ProblemKind::OldPeersSilent, message, remedy)));
-                }
-                self.set_founder();
-            }
-        }
     }
 
     /// The seeds that do not let this node in.
@@ -173,48 +100,18 @@ impl JoinAttempts {
         self.problems.unresolved = unresolved;
     }
 
-    /// This node begins a cluster.
-    fn set_founder(&mut self) {
-        (self.joined, self.let_in) = (true, true);
+    /// Takes the members that this node sees, and the larger number that a new cluster waits for.
+    pub(crate) fn report_too_few(&mut self, too_few: Option<(usize, usize)>) {
+        self.problems.too_few = too_few;
     }
 
-    /// The node is part of a new cluster only when it sees this many members.
-    pub(crate) fn expect_members(&mut self, expected: usize) {
-        (self.expected, self.complete) = (expected, expected <= 1);
-    }
-
-    /// This node sees so many live members, itself included. They do not know it if its seeds refuse it.
-    pub(crate) fn sees_members(&mut self, live: usize) {
-        if live > 1 && !self.joined && (self.let_in || !self.refused) {
-            // A seed names itself before it sends its table.
-            let since = *self.first_peer.get_or_insert_with(Instant::now);
-            let awaits_table = self.open.values().any(|attempt| attempt.is_connected);
-            self.joined = !awaits_table || since.elapsed() >= self.attempt_timeout;
-        }
-        self.complete |= live >= self.expected;
-        self.problems.too_few = (self.joined && !self.complete).then_some((live, self.expected));
-        if live > 1 {
-            self.end_old_peers_problem();
-        }
-    }
-
-    /// This node has found a member, or an operator has forgotten all peers of its last run.
-    pub(crate) fn end_old_peers_problem(&mut self) {
-        if let Some(alone) = self.alone.take() {
-            alone.set(None);
-        }
-    }
-
-    /// Whether this node has ever been part of its cluster.
-    pub(crate) fn has_joined(&self) -> bool {
-        self.joined && self.complete
+    /// Whether a seed has accepted the connection, so that its table may be on the way.
+    pub(crate) fn awaits_table(&self) -> bool {
+        self.open.values().any(|attempt| attempt.is_connected)
     }
 
     pub(crate) fn set_advertised(&mut self, address: SocketAddr) {
         self.own[1] = address;
-        if !self.joined && self.only_seed.is_some_and(|seed| self.is_self(seed)) {
-            self.has_no_other_seeds();
-        }
     }
 
     /// Whether `seed` is an address of this node.
@@ -229,24 +126,28 @@ impl JoinAttempts {
         self.problems.failing.retain(|seed, _| addresses.contains(seed));
     }
 
-    /// Takes the addresses of all seeds after a full round of DNS lookups, without the peers of the last run. Logs one
-    /// warning if they all lead to this node.
-    pub(crate) fn check_seeds(&mut self, seeds: &[SocketAddr]) {
+    /// Takes the addresses of all seeds after a full round of DNS lookups, without the peers of the last run.
+    pub(crate) fn classify(&self, seeds: &[SocketAddr]) -> SeedList {
         let is_self = |seed: &SocketAddr| {
             self.is_self(*seed) || self.reached_self.get(seed) == Some(&SELF_ANSWERS)
         };
-        let resolved = self.problems.unresolved.is_empty();
-        let alone = !self.joined && resolved && !seeds.is_empty() && seeds.iter().all(is_self);
-        self.problems.none_listed =
-            resolved && seeds.is_empty() && !self.joined && self.old_peers_time.is_none();
-        if alone && self.may_found {
-            return self.has_no_other_seeds();
+        if !self.problems.unresolved.is_empty() || !seeds.iter().all(is_self) {
+            SeedList::Others
+        } else if seeds.is_empty() {
+            SeedList::Empty
+        } else {
+            SeedList::OnlySelf
         }
-        let alone = alone && self.old_peers_time.is_none();
-        if alone && !self.problems.only_self {
+    }
+
+    /// Takes the kind of the seed list if that is a problem. Logs one warning if all seeds lead to this node.
+    pub(crate) fn report_seeds(&mut self, problem: Option<SeedList>) {
+        let only_self = problem == Some(SeedList::OnlySelf);
+        if only_self && !self.problems.only_self {
             seed_is_itself().log(LogFields::default());
         }
-        self.problems.only_self = alone;
+        self.problems.only_self = only_self;
+        self.problems.none_listed = problem == Some(SeedList::Empty);
     }
 
     /// Lets the search try the fresh addresses, which include none of this node.
@@ -341,16 +242,17 @@ impl JoinAttempts {
         *answers < SELF_ANSWERS
     }
 
-    /// Ends an attempt and replies to its callers.
-    pub(crate) fn end(&mut self, seed: SocketAddr, result: &Result<usize, SeedError>) {
-        if is_refusal(result) && !self.let_in {
-            // Members that it has learned of do not count: they do not know this node.
-            (self.joined, self.refused) = (false, true);
-        }
+    /// Ends an attempt and replies to its callers. `is_routine`: this node has its cluster already, so the result is
+    /// logged at a lower level.
+    pub(crate) fn end(
+        &mut self,
+        seed: SocketAddr,
+        result: &Result<usize, SeedError>,
+        is_routine: bool,
+    ) {
         match result {
             Ok(members) => {
-                let again = self.problems.failing.remove(&seed).is_none() && self.let_in;
-                (self.joined, self.let_in) = (true, true);
+                let again = self.problems.failing.remove(&seed).is_none() && is_routine;
                 self.reached_self.remove(&seed);
                 if again {
                     tracing::debug!(target: LOG_TARGET, peer = %seed, members, "joined through {seed} again");
@@ -370,7 +272,7 @@ impl JoinAttempts {
                 }
                 if known || !room {
                     tracing::debug!(target: LOG_TARGET, peer = %seed, "still cannot join through {seed}: {error}");
-                } else if self.has_joined() {
+                } else if is_routine {
                     let problem = self.problems.of_seed(seed, error, cause).text;
                     tracing::info!(target: LOG_TARGET, peer = %seed, "cannot join through {seed}, and tries again: {problem}");
                 } else {
@@ -389,20 +291,18 @@ impl JoinAttempts {
     }
 
     /// Ends attempts that have timed out.
-    pub(crate) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant, is_routine: bool) {
         self.causes.clear();
         let expired: Vec<SocketAddr> =
             self.open.iter().filter(|(_, a)| a.until <= now).map(|(seed, _)| *seed).collect();
         for seed in expired {
-            self.end(seed, &Err(SeedError::Unreachable("the attempt timed out".to_owned())));
+            self.end(
+                seed,
+                &Err(SeedError::Unreachable("the attempt timed out".to_owned())),
+                is_routine,
+            );
         }
     }
-}
-
-/// Whether a seed refused this node for good: its clock or its protocol version is wrong.
-fn is_refusal(result: &Result<usize, SeedError>) -> bool {
-    let Err(SeedError::Rejected { code, .. }) = result else { return false };
-    matches!(code, RefuseCode::Protocol | RefuseCode::Other)
 }
 
 fn reply(
@@ -423,7 +323,6 @@ mod tests {
     use super::*;
     use crate::driver::event_log::tests::logged;
     use crate::driver::publisher::tests::engine;
-    use crate::problem::ReportedProblems;
     use headcount_state::Time;
     use tokio::sync::mpsc::unbounded_channel;
 
@@ -474,25 +373,10 @@ mod tests {
         let mut join_attempts = join_attempts();
         assert!(join_attempts.begin(at("10.0.0.2:7"), Some(first)));
         assert!(!join_attempts.begin(at("10.0.0.2:7"), Some(second)));
-        join_attempts.end(at("10.0.0.2:7"), &Ok(3));
+        join_attempts.end(at("10.0.0.2:7"), &Ok(3), false);
         assert_eq!(first_reply.recv().await, Some((at("10.0.0.2:7"), Ok(3))));
         assert_eq!(second_reply.recv().await, Some((at("10.0.0.2:7"), Ok(3))));
-        assert!(join_attempts.has_joined());
         assert!(join_attempts.begin(at("10.0.0.2:7"), None), "the next one is another attempt");
-    }
-
-    #[test]
-    fn a_refused_node_has_not_joined_although_it_knows_members() {
-        let mut join_attempts = join_attempts();
-        let refused =
-            SeedError::Rejected { code: RefuseCode::Other, detail: "a wrong clock".to_owned() };
-        join_attempts.sees_members(2);
-        join_attempts.end(at("10.0.0.2:7"), &Err(refused.clone()));
-        join_attempts.sees_members(2);
-        assert!(!join_attempts.has_joined());
-        join_attempts.end(at("10.0.0.3:7"), &Ok(3));
-        join_attempts.end(at("10.0.0.2:7"), &Err(refused));
-        assert!(join_attempts.has_joined(), "the clock of that seed is wrong");
     }
 
     #[tokio::test]
@@ -504,23 +388,20 @@ mod tests {
             assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Myself)))));
         }
         assert!(join_attempts.begin(at("127.0.0.1:8"), None));
-        assert!(!join_attempts.has_joined());
     }
 
     #[test]
     fn a_warning_is_logged_once_all_seeds_are_known_to_be_this_node() {
         let mut join_attempts = join_attempts();
         let (balancer, other) = (at("10.0.0.9:7"), at("10.0.0.2:7"));
-        join_attempts.check_seeds(&[]);
-        join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]);
-        assert!(!join_attempts.problems.only_self);
+        assert_eq!(join_attempts.classify(&[at("10.0.0.1:7"), balancer]), SeedList::Others);
         let retries = (0..20).filter(|_| join_attempts.retries_after_reaching_self(balancer));
         assert_eq!(retries.count(), 7);
-        join_attempts.end(balancer, &Err(SeedError::Myself));
-        join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer, other]);
-        assert!(!join_attempts.problems.only_self);
+        join_attempts.end(balancer, &Err(SeedError::Myself), false);
+        assert_eq!(join_attempts.classify(&[at("10.0.0.1:7"), balancer, other]), SeedList::Others);
         assert!(join_attempts.begin(balancer, None), "another member may answer there next time");
-        let mut check = || logged(|_, _| join_attempts.check_seeds(&[at("10.0.0.1:7"), balancer]));
+        let seeds = join_attempts.classify(&[at("10.0.0.1:7"), balancer]);
+        let mut check = || logged(|_, _| join_attempts.report_seeds(Some(seeds)));
         assert_eq!([check().len(), check().len()], [1, 0]);
         assert!(join_attempts.problems.only_self);
     }
@@ -530,10 +411,10 @@ mod tests {
         let (sender, mut replies) = unbounded_channel();
         let mut join_attempts = join_attempts();
         join_attempts.begin(at("10.0.0.2:7"), Some(sender));
-        join_attempts.expire(Instant::now());
+        join_attempts.expire(Instant::now(), false);
         assert!(replies.try_recv().is_err());
         tokio::time::advance(Duration::from_secs(5)).await;
-        join_attempts.expire(Instant::now());
+        join_attempts.expire(Instant::now(), false);
         assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Unreachable(_))))));
     }
 
@@ -552,12 +433,12 @@ mod tests {
             (join_attempts(), |port| SocketAddr::from(([10, 0, 0, 2], port)));
         let error = |text: &str| SeedError::Unreachable(text.to_owned());
         for port in 0..1_030 {
-            attempts.end(seed(port), &Err(error("old")));
+            attempts.end(seed(port), &Err(error("old")), false);
             assert_eq!(attempts.retries_after_reaching_self(seed(port)), port < 1_024);
         }
         assert_eq!(attempts.problems.failing.len(), 1_024);
         assert!(attempts.retries_after_reaching_self(seed(0)));
-        attempts.end(seed(0), &Err(error("new")));
+        attempts.end(seed(0), &Err(error("new")), false);
         attempts.retain_problems(&[seed(0)]);
         assert_eq!(attempts.problems.failing, [(seed(0), (error("new"), None))].into());
     }
@@ -569,60 +450,29 @@ mod tests {
         for (result, level) in
             [(&down, "WARN"), (&Ok(2), "INFO"), (&down, "INFO"), (&Ok(2), "INFO")]
         {
-            let mut end = || logged(|_, _| attempts.end(at("10.0.0.2:7"), result)).concat();
-            let line = end();
+            let mut end = |is_routine| {
+                logged(|_, _| attempts.end(at("10.0.0.2:7"), result, is_routine)).concat()
+            };
+            let line = end(level == "INFO");
             assert!(line.starts_with(level) && line.contains("peer=10.0.0.2:7"), "{line}");
-            assert_eq!(end(), "");
+            assert_eq!(end(true), "");
         }
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_node_that_knows_a_peer_waits_for_the_table_of_a_connected_seed_until_the_timeout() {
+    #[tokio::test]
+    async fn only_the_table_of_a_connected_seed_is_awaited() {
         let mut attempts = join_attempts();
         attempts.begin(at("10.0.0.2:7"), None);
+        assert!(!attempts.awaits_table());
         attempts.connected(at("10.0.0.2:7"));
-        for second in 0..=5 {
-            attempts.sees_members(2);
-            assert_eq!(attempts.has_joined(), second == 5);
-            tokio::time::advance(Duration::from_secs(1)).await;
-        }
+        assert!(attempts.awaits_table());
     }
 
     #[test]
-    fn too_few_members_are_a_problem_from_the_join_until_all_were_seen_once() {
+    fn a_list_of_seeds_is_empty_only_if_all_names_resolve() {
         let mut attempts = join_attempts();
-        attempts.expect_members(3);
-        for (live, too_few) in [(1, None), (2, Some((2, 3))), (3, None), (2, None)] {
-            attempts.sees_members(live);
-            assert_eq!(attempts.problems().too_few, too_few);
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_node_that_is_its_only_seed_starts_a_cluster_after_waiting_for_former_peers() {
-        let (mut attempts, second) = (join_attempts(), Duration::from_secs(1));
-        attempts.set_only_seed(Some(at("10.0.0.2:7")));
-        attempts.look_for_old_peers(second * 5, ReportedProblems::default().reporter());
-        for (address, after_s, has_begun) in
-            [("10.0.0.3:7", 9, false), ("10.0.0.2:7", 4, false), ("10.0.0.2:7", 5, true)]
-        {
-            attempts.set_advertised(at(address));
-            attempts.begin_alone(Instant::now() + second * after_s);
-            assert_eq!(attempts.has_joined(), has_begun);
-        }
-    }
-
-    #[test]
-    fn an_empty_list_of_seeds_is_a_problem_only_if_all_names_resolve_and_the_node_has_not_joined() {
-        let is_problem = |seeds: &[SocketAddr], prepare: fn(&mut JoinAttempts)| {
-            let mut attempts = join_attempts();
-            prepare(&mut attempts);
-            attempts.check_seeds(seeds);
-            attempts.problems.none_listed
-        };
-        assert!(is_problem(&[], |_| {}));
-        assert!(!is_problem(&[at("10.0.0.2:7")], |_| {}));
-        assert!(!is_problem(&[], |it| it.set_unresolved(vec![Problem::custom("dns", "no answer")])));
-        assert!(!is_problem(&[], |it| it.sees_members(2)));
+        assert_eq!(attempts.classify(&[]), SeedList::Empty);
+        attempts.set_unresolved(vec![Problem::custom("dns", "no answer")]);
+        assert_eq!(attempts.classify(&[]), SeedList::Others);
     }
 }

@@ -509,8 +509,9 @@ impl Node {
     /// The names from the state file that are not live, and whose addresses this node uses as seeds.
     #[doc(hidden)]
     pub fn remembered_peers(&self) -> Vec<String> {
-        let is_absent = |name: &&String| self.member(name).is_none_or(|member| !member.is_live());
-        self.inner.shared.remembered_peers.load().iter().filter(is_absent).cloned().collect()
+        let mut names = self.inner.shared.presence.load().seed_names();
+        names.retain(|name| self.member(name).is_none_or(|member| !member.is_live()));
+        names
     }
 
     /// The bans that this node knows of. See [`Node::evict`].

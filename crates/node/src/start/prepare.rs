@@ -164,7 +164,7 @@ impl Builder {
         let (chosen, fixed) = (with_ports(std::mem::take(&mut self.seeds))?, with_ports(fixed)?);
         let mut sources = std::mem::take(&mut self.sources);
         Source::ask_at_start(&mut sources).await;
-        Ok(SeedSettings { chosen, fixed, sources, old_peers: Vec::new() })
+        Ok(SeedSettings { chosen, fixed, sources })
     }
 
     /// Leaves room for encryption in each datagram, unless the transport encrypts.

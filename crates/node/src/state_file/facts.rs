@@ -1,6 +1,5 @@
 //! The part of a state file that merges: bans, liftings, parameters, and members that have left or returned.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount_state::{Claim, Instance, Life, MemberId, Name, Status, Time, Update, Version};
@@ -50,15 +49,6 @@ impl SavedFacts {
         for doubtful in [ordinary, doubtful] {
             engine.restore_facts(now, StoredFacts { doubtful, ..StoredFacts::default() });
         }
-    }
-
-    /// The members that have left or were forgotten.
-    pub(super) fn left(&self) -> BTreeSet<MemberId> {
-        self.ordinary
-            .left
-            .iter()
-            .filter_map(|line| Some(parse_claim(line, Status::Left, 0)?.claim.id))
-            .collect()
     }
 }
 
@@ -223,10 +213,6 @@ mod tests {
         let facts = Facts { members: updates(5).into(), ..Facts::default() };
         let ordinary = SavedList::of(&facts, Time::from_millis(20_000), 100_000);
         assert_eq!(ordinary.facts(102_000).members, updates(7));
-        assert_eq!(
-            SavedFacts { ordinary, ..SavedFacts::default() }.left(),
-            [MemberId::of("a")].into()
-        );
     }
 
     #[test]

@@ -3,7 +3,6 @@
 //! [`Store::complete`] takes ten seconds in a new cluster, where no peer can confirm that it has all data. Here it is
 //! also enough that the nearest peers have nothing that this node lacks.
 
-use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -72,13 +71,9 @@ impl Store {
 
     /// Nodes that restart together would confirm each other's empty stores, although a slower peer has the data.
     fn awaits_saved_peer(&self) -> bool {
-        let (shared, members) = (&self.inner.shared, self.inner.shared.members());
-        let hosts = Vec::from_iter(members.others().filter(|member| !members.is_session(member)));
-        let is_back = |address: &SocketAddr| hosts.iter().any(|host| host.address() == *address);
+        let shared = &self.inner.shared;
         self.inner.clock.uptime() < Store::FIRST_SYNC_TIMEOUT
-            // Peers may come back at other addresses.
-            && hosts.len() < shared.saved_peers.len()
-            && shared.saved_peers.iter().any(|peer| *peer.value() && !is_back(peer.key()))
+            && shared.presence.load().lacks_saved_peer(&shared.members())
     }
 
     async fn compare_until_synchronized(self) {

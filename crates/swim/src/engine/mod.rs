@@ -21,7 +21,7 @@ mod bootstrap;
 #[cfg(feature = "calibration")]
 mod calibration;
 pub(crate) mod facts;
-mod host_contact;
+pub(crate) mod host_contact;
 mod inspect;
 mod isolation;
 mod missing;

@@ -1,0 +1,97 @@
+//! The driver's steps that find the cluster: seeds, the advertised address, and their answers.
+
+use std::net::SocketAddr;
+
+use headcount_state::Time;
+use headcount_swim::SeedError;
+use tokio::time::Instant;
+
+use super::Driver;
+use crate::discovery::seeds::ResolvedSeeds;
+use crate::transport::Transport;
+
+/// Log filters name this released target, which differs from the module path.
+const LOG_TARGET: &str = "headcount::driver";
+
+impl<T: Transport> Driver<T> {
+    pub(super) fn handle_resolved_seeds(&mut self, mut resolved: ResolvedSeeds) {
+        if self.presence.is_leaving() {
+            return;
+        }
+        self.join_attempts.set_unresolved(std::mem::take(&mut resolved.unresolved));
+        if resolved.complete {
+            self.join_attempts.retain_problems(&resolved.all);
+            let seeds = self.join_attempts.classify(&resolved.configured);
+            self.join_attempts.report_seeds(self.presence.seeds_resolved(self.clock.now(), seeds));
+        }
+        resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
+        self.address_watch.set_seeds(&resolved);
+        self.engine.set_seeds(resolved.all.clone());
+        self.engine.set_configured_seeds(&resolved.configured);
+        if self.publisher.is_ready() {
+            resolved.fresh.clear();
+        }
+        self.join_attempts.update_search(resolved);
+    }
+
+    /// Starts the join attempts that the search allows now.
+    pub(super) fn search_seeds(&mut self, instant: Instant, now: Time) {
+        if self.join_attempts.search_due().is_none() || self.presence.is_leaving() {
+            return;
+        }
+        let members = self.engine.table().live().map(|record| record.attributes.address);
+        let next = self.join_attempts.begin_next(instant, members, self.engine.seeds_of_peers());
+        for seed in next.pings {
+            self.engine.ping_seed(now, seed);
+            self.transmit(now);
+        }
+        for seed in next.joins {
+            self.engine.join(now, seed);
+        }
+        self.open_streams(now);
+    }
+
+    pub(super) fn follow_address(&mut self, instant: Instant, now: Time) {
+        let address = self.address_watch.check(instant, &self.engine);
+        self.presence.set_has_address(!self.address_watch.is_waiting());
+        let Some(address) = address else { return };
+
+        let old = self.engine.table().own_attributes().address;
+        match self.engine.set_address(now, address) {
+            Ok(()) => {
+                tracing::info!(target: LOG_TARGET, %address, %old, "this node has moved from {old} to {address}");
+                self.join_attempts.set_advertised(address);
+                self.presence.address_changed(now, |seed| self.join_attempts.is_self(seed));
+                self.kept.clear();
+            }
+            // The members' pings to the old address fail, which is reported as `not_reached`.
+            Err(error) => {
+                tracing::info!(target: LOG_TARGET, %address, "this node cannot move to {address}: {error}")
+            }
+        }
+    }
+
+    pub(super) fn handle_seed_answer(
+        &mut self,
+        seed: SocketAddr,
+        answer: &Result<usize, SeedError>,
+    ) {
+        let was_admitted = self.presence.is_admitted();
+        self.presence.seed_answered(self.clock.now(), &self.engine, seed, answer);
+        let is_routine = if answer.is_ok() { was_admitted } else { self.presence.has_joined() };
+        self.join_attempts.end(seed, answer, is_routine);
+    }
+
+    /// Counts the published members, so `members()` is complete once `ready()` returns.
+    pub(super) fn count_members(&mut self, now: Time) {
+        // An agent's own sessions do not show that it has found its cluster.
+        let is_alone = !self.publisher.is_ready() && !self.answers.shared.knows_other_host();
+        // A node that is itself a session counts, together with its agent.
+        let hosts = if is_alone { 1 } else { self.engine.independent_live_len().max(2) };
+        let live = self.engine.table().live_len().min(hosts);
+
+        self.presence.sees_members(now, live, self.join_attempts.awaits_table());
+        self.join_attempts
+            .report_too_few(self.presence.awaited_members().map(|awaited| (live, awaited)));
+    }
+}

@@ -1,0 +1,98 @@
+//! Builds the driver.
+
+use std::sync::Arc;
+
+use headcount_swim::{Engine, StoreInput};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::congestion::CongestionWatch;
+use super::encryption::Sealing;
+use super::endpoint::Endpoint;
+use super::event_log::EventLog;
+use super::first_quorum::FirstQuorum;
+use super::join_attempts::JoinAttempts;
+use super::presence_report::PresenceReport;
+use super::publisher::Publisher;
+use super::settings::SettingsWatch;
+use super::wills::Wills;
+use super::{Departure, Driver, report_interval};
+use crate::builder::Builder;
+use crate::clock::{Clock, WallSteps};
+use crate::discovery::address_watch::AddressWatch;
+use crate::discovery::seeds::Seeds;
+use crate::presence::Presence;
+use crate::rpc::dial::Dial;
+use crate::rpc::pool::Kept;
+use crate::rpc::request::StreamLimits;
+use crate::rpc::service::ServicesOwner;
+use crate::shared::command::Command;
+use crate::streams::Streams;
+use crate::streams::faults::StreamFaults;
+use crate::streams::incoming::Answers;
+use crate::transport::{Transport, is_tcp_only};
+
+/// The state from which a node's first snapshot was published.
+pub(crate) struct FirstState {
+    pub(crate) engine: Box<Engine>,
+    pub(crate) clock: Clock,
+    pub(crate) sealing: Sealing,
+    pub(crate) address_watch: AddressWatch,
+    pub(crate) join_attempts: JoinAttempts,
+    pub(crate) presence: Presence,
+}
+
+/// The driver's ends of what it shares with a node's handles and other tasks.
+pub(crate) struct Channels {
+    pub(crate) commands: mpsc::Receiver<Command>,
+    pub(crate) dials: mpsc::UnboundedReceiver<Dial>,
+    pub(crate) seeds: Seeds,
+    pub(crate) kept: Kept,
+    pub(crate) services: ServicesOwner,
+    pub(crate) answers: Arc<Answers>,
+    pub(crate) store_inputs: mpsc::Sender<StoreInput>,
+    pub(crate) publisher: Publisher,
+}
+
+impl<T: Transport> Driver<T> {
+    pub(crate) fn new(
+        transport: T,
+        settings: &Builder,
+        state: FirstState,
+        channels: Channels,
+    ) -> Box<Driver<T>> {
+        let config = state.engine.config();
+        let limits = StreamLimits::for_period(config.period);
+        let problems = &channels.answers.shared.problems;
+
+        Box::new(Driver {
+            presence_report: PresenceReport::new(problems.reporter()),
+            event_log: EventLog::new(settings.quiet, is_tcp_only(&transport)),
+            endpoint: Endpoint::new(transport, problems),
+            streams: Streams::new(limits, &channels.kept),
+            congestion: CongestionWatch::new(problems.reporter()),
+            stream_faults: StreamFaults::new(limits.total, problems.reporter()),
+            wills: Wills::new(config.cluster, limits.dial),
+            settings: SettingsWatch::new(settings, problems),
+            next_report: Instant::now() + report_interval(config.period),
+            wall_steps: WallSteps::default(),
+            departure: Departure::default(),
+            census_replies: Vec::new(),
+            first_quorum: FirstQuorum::default(),
+            engine: state.engine,
+            clock: state.clock,
+            sealing: state.sealing,
+            address_watch: state.address_watch,
+            join_attempts: state.join_attempts,
+            presence: state.presence,
+            commands: channels.commands,
+            dials: channels.dials,
+            seeds: channels.seeds,
+            kept: channels.kept,
+            _services: channels.services,
+            answers: channels.answers,
+            store_inputs: channels.store_inputs,
+            publisher: channels.publisher,
+        })
+    }
+}

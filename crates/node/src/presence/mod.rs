@@ -1,0 +1,233 @@
+//! Where a node stands: whether it has joined, whether it has contact, and which peers it expects.
+//!
+//! ```text
+//!   phase     Searching ── knows a member ──> Met ── a seed admits it ──> Joined
+//!               │   │                          │                            ^
+//!               │   └── a seed refuses it ──> Refused ── a seed admits it ──┘
+//!               └── no other seed, and no saved peer answers ──> Founded
+//!
+//!   contact   Never ── hears a host ──> Open <── hears a host ──┐
+//!                                        └── a silence ──> Ended
+//!
+//!   a peer    Expected ── fails during contact ──> Lost ── expires or moves ──> Dropped
+//!                └───────────────┬──────────────────┘
+//!                                └── leaves, is removed, crashes or refuses ──> Gone
+//!             A peer that is live during contact is Expected again.
+//! ```
+//!
+//! A node is [excluded](Doubt::Excluded) in any phase while it is no member. Otherwise it is [joining](Doubt::Joining)
+//! until its phase is `Met`, `Joined` or `Founded`, and then [alone](Doubt::Alone) while it expects a peer without contact.
+//!
+//! [`Presence`] has no I/O and no clock. The driver reports what happens, and publishes a [`Snapshot`] for all readers.
+
+mod join;
+mod peers;
+mod snapshot;
+
+use std::net::SocketAddr;
+
+use headcount_state::{MemberId, Name, Standing, Time, Version};
+use headcount_swim::{Engine, Members, SeedError};
+
+use self::join::Join;
+pub(crate) use self::join::{JoinPlan, SeedList};
+use self::peers::Peers;
+pub(crate) use self::snapshot::Snapshot;
+use crate::doubt::Doubt;
+use crate::state_file::SavedPeer;
+
+/// A node without other seeds looks for its saved peers for this many periods.
+const SEARCH_PERIODS: u32 = 5;
+
+/// Whether a node exchanges messages with another host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Contact {
+    #[default]
+    Never,
+    Open,
+    Ended {
+        at: Time,
+    },
+}
+
+impl Contact {
+    fn is_open(self) -> bool {
+        matches!(self, Contact::Open)
+    }
+}
+
+/// What interrupts any phase of the join.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Membership {
+    Member,
+    /// Evicted, displaced, or in rejoin back-off.
+    Excluded,
+    Leaving,
+}
+
+#[derive(Debug)]
+pub(crate) struct Presence {
+    join: Join,
+    membership: Membership,
+    has_address: bool,
+    contact: Contact,
+    peers: Peers,
+}
+
+impl Presence {
+    /// `saved` is `None` for a node without a state file.
+    pub(crate) fn new(
+        saved: Option<&[SavedPeer]>,
+        is_self: impl Fn(SocketAddr) -> bool,
+        plan: JoinPlan,
+    ) -> Presence {
+        let peers = Peers::new(saved, is_self);
+        let has_saved_cluster = peers.seeds().next().is_some();
+        let search_time = has_saved_cluster.then_some(plan.period * SEARCH_PERIODS);
+        Presence {
+            join: Join::new(plan, has_saved_cluster, search_time),
+            membership: Membership::Member,
+            has_address: true,
+            contact: Contact::Never,
+            peers,
+        }
+    }
+
+    /// Takes the seeds of the configuration. Returns their kind if that is a problem.
+    pub(crate) fn seeds_resolved(&mut self, now: Time, seeds: SeedList) -> Option<SeedList> {
+        self.join.seeds_resolved(now, seeds)
+    }
+
+    /// This node has a new address, or has just started.
+    pub(crate) fn address_changed(&mut self, now: Time, is_self: impl Fn(SocketAddr) -> bool) {
+        self.join.address_changed(now, is_self);
+    }
+
+    pub(crate) fn set_has_address(&mut self, has_address: bool) {
+        self.has_address = has_address;
+    }
+
+    pub(crate) fn seed_answered(
+        &mut self,
+        now: Time,
+        engine: &Engine,
+        seed: SocketAddr,
+        answer: &Result<usize, SeedError>,
+    ) {
+        self.join.seed_answered(answer);
+        match answer {
+            Err(SeedError::Myself) => self.peers.refused(now, seed, |_| true),
+            Err(SeedError::Refused) => self.peers.refused(now, seed, |_| engine.trusts_refusals()),
+            _ => {}
+        }
+    }
+
+    /// This node sees `live` members, itself included. `awaits_table`: a seed's table may be on the way.
+    pub(crate) fn sees_members(&mut self, now: Time, live: usize, awaits_table: bool) {
+        self.join.sees_members(now, live, awaits_table);
+    }
+
+    /// An operator has forgotten these members. Returns those that came from the state file, which the engine may not know.
+    pub(crate) fn forget(
+        &mut self,
+        now: Time,
+        engine: &Engine,
+        names: &[Name],
+    ) -> Vec<(MemberId, Option<Version>)> {
+        self.peers.forget(now, engine, names)
+    }
+
+    pub(crate) fn begin_leave(&mut self) {
+        self.membership = Membership::Leaving;
+    }
+
+    /// Follows the engine after each input. During contact, this takes constant time.
+    pub(crate) fn update(&mut self, now: Time, engine: &Engine, has_events: bool) {
+        if !self.is_leaving() {
+            let is_member = engine.standing() == Standing::Member;
+            self.membership = if is_member { Membership::Member } else { Membership::Excluded };
+        }
+
+        match (self.contact.is_open(), engine.hears_other_host(now)) {
+            (false, true) => self.begin_contact(now, engine),
+            (true, false) => self.end_contact(now, engine),
+            (false, false) if has_events => self.review(now, engine),
+            _ => {}
+        }
+    }
+
+    /// Follows what changes without an event. The driver calls this at least once a period.
+    pub(crate) fn tick(&mut self, now: Time, engine: &Engine) {
+        self.join.tick(now);
+        self.review(now, engine);
+    }
+
+    /// The peers for the next write of the state file. A lost peer is kept for `missing_ttl`.
+    pub(crate) fn save(&mut self, now: Time, engine: &Engine, members: &Members) -> Vec<SavedPeer> {
+        self.review(now, engine);
+        let ttl = engine.config().missing_ttl;
+        let saved = self.peers.choose(members, engine.table().unix_millis(now), ttl);
+        self.peers.keep(now, &saved, self.contact);
+        saved
+    }
+
+    fn begin_contact(&mut self, now: Time, engine: &Engine) {
+        self.contact = Contact::Open;
+        self.peers.contact_began();
+        self.review(now, engine);
+    }
+
+    fn end_contact(&mut self, now: Time, engine: &Engine) {
+        self.contact = Contact::Ended { at: now };
+        let hosts = engine.hosts_of_last_contact().into_iter();
+        self.peers.expect_only(hosts.filter_map(|(name, _)| engine.member(name.id())));
+        self.review(now, engine);
+    }
+
+    fn review(&mut self, now: Time, engine: &Engine) {
+        let trusts_refusals = engine.trusts_refusals();
+        self.peers.review(now, engine, self.contact, |_| trusts_refusals);
+    }
+
+    /// Whether this node has ever been part of its cluster.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.join.is_complete()
+    }
+
+    /// Whether a seed has admitted this node, or this node has founded its cluster.
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.join.is_admitted()
+    }
+
+    /// The size that a new cluster must still reach, once this node is part of it.
+    pub(crate) fn awaited_members(&self) -> Option<usize> {
+        self.join.awaited_members()
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.membership == Membership::Leaving
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.obstacle().is_none()
+    }
+
+    /// Why this node is not ready.
+    fn obstacle(&self) -> Option<Doubt> {
+        match self.membership {
+            Membership::Excluded | Membership::Leaving => Some(Doubt::Excluded),
+            Membership::Member if self.has_joined() && self.has_address => None,
+            Membership::Member => Some(Doubt::Joining),
+        }
+    }
+
+    /// Takes constant time.
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        Snapshot {
+            obstacle: self.obstacle(),
+            is_founder: self.join.is_founder(),
+            contact: self.contact,
+            peers: self.peers.clone(),
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! A peer as the state file has it.
+
+use std::net::SocketAddr;
+
+use headcount_state::{MemberId, Status, Version};
+use headcount_swim::Member;
+use serde::{Deserialize, Serialize};
+
+use super::facts::{parse_version, version_text};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedPeer {
+    /// Empty if only the address is known, as from a file of the first release.
+    pub(crate) name: String,
+    pub(crate) address: SocketAddr,
+    /// When this node missed it first, in Unix milliseconds. 0: it is live.
+    pub(crate) lost_ms: u64,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) zone: String,
+    /// See [`version_text`]. Absent up to release 0.1.3.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) claim: String,
+}
+
+impl SavedPeer {
+    pub(crate) fn new(member: &Member, lost_ms: u64) -> SavedPeer {
+        SavedPeer {
+            name: member.name().to_string(),
+            address: member.address(),
+            lost_ms,
+            zone: member.zone().to_owned(),
+            claim: version_text(member.life(), member.incarnation()),
+        }
+    }
+
+    pub(crate) fn without_name(address: SocketAddr) -> SavedPeer {
+        SavedPeer {
+            name: String::new(),
+            address,
+            lost_ms: 0,
+            zone: String::new(),
+            claim: String::new(),
+        }
+    }
+
+    pub(crate) fn id(&self) -> MemberId {
+        MemberId::of(&self.name)
+    }
+
+    /// The version with which the peer's last known life is forgotten.
+    pub(crate) fn version(&self) -> Option<Version> {
+        parse_version(&self.claim, Status::Left)
+    }
+}

@@ -303,7 +303,7 @@ impl Node {
     /// two owners.
     #[must_use]
     pub fn owns(&self, key: impl AsRef<[u8]>, select: impl Fn(&Member) -> bool) -> bool {
-        if self.doubt().is_some() {
+        if self.shared().published_doubt().is_some() {
             return false;
         }
         let (holders, score) = (self.shared().key_holders(), scores(key.as_ref()));

@@ -6,8 +6,8 @@
 //!               │   └── a seed refuses it ──> Refused ── a seed admits it ──┘
 //!               └── no other seed, and no saved peer answers ──> Founded
 //!
-//!   contact   Never ── hears a host ──> Open <── hears a host ──┐
-//!                                        └── a silence ──> Ended
+//!   contact   Never ── a host answers ──> Open <────── a host answers ──────┐
+//!                                          └── a silence, or no acks ──> Ended
 //!
 //!   a peer    Expected ── fails during contact ──> Lost ── expires or moves ──> Dropped
 //!                └───────────────┬──────────────────┘
@@ -71,6 +71,8 @@ pub(crate) struct Presence {
     membership: Membership,
     has_address: bool,
     contact: Contact,
+    /// When this node was last not ready, or expected nobody. Its first peer gets the full time to answer.
+    waiting_since: Time,
     peers: Peers,
 }
 
@@ -89,6 +91,7 @@ impl Presence {
             membership: Membership::Member,
             has_address: true,
             contact: Contact::Never,
+            waiting_since: Time::ZERO,
             peers,
         }
     }
@@ -141,6 +144,18 @@ impl Presence {
         self.membership = Membership::Leaving;
     }
 
+    /// Call it before each input. After a very long stall, the engine drops its records with the first input.
+    pub(crate) fn expire_contact(&mut self, now: Time, engine: &Engine) {
+        if self.contact_deadline(engine).is_some_and(|deadline| deadline <= now) {
+            self.end_contact(now, engine);
+        }
+    }
+
+    /// When the present contact ends, even if the driver stands still.
+    pub(crate) fn contact_deadline(&self, engine: &Engine) -> Option<Time> {
+        self.contact.is_open().then(|| engine.contact_deadline(self.waiting_since))
+    }
+
     /// Follows the engine after each input. During contact, this takes constant time.
     pub(crate) fn update(&mut self, now: Time, engine: &Engine, has_events: bool) {
         if !self.is_leaving() {
@@ -148,7 +163,12 @@ impl Presence {
             self.membership = if is_member { Membership::Member } else { Membership::Excluded };
         }
 
-        match (self.contact.is_open(), engine.hears_other_host(now)) {
+        if !self.is_ready() || self.expects_nobody() {
+            self.waiting_since = now;
+        }
+        let has_contact =
+            engine.hears_other_host(now) && now < engine.contact_deadline(self.waiting_since);
+        match (self.contact.is_open(), has_contact) {
             (false, true) => self.begin_contact(now, engine),
             (true, false) => self.end_contact(now, engine),
             (false, false) if has_events => self.review(now, engine),
@@ -210,6 +230,10 @@ impl Presence {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.obstacle().is_none()
+    }
+
+    fn expects_nobody(&self) -> bool {
+        !self.contact.is_open() && self.peers.expected_len() == 0
     }
 
     /// Why this node is not ready.

@@ -81,6 +81,7 @@ impl Scene {
             }
             "cut" => cluster
                 .cut(cluster.nodes().map(Node::name).filter(|name| !PEERS.contains(name)), PEERS),
+            "mute" => cluster.cut_one_way(["a"], PEERS),
             "heal" => cluster.heal(),
             "wait" => sleep(30 * SECOND).await,
             "hours" => sleep(3 * 3_600 * SECOND).await,
@@ -89,6 +90,7 @@ impl Scene {
             _ => match step.split_once('-').expect("a step") {
                 ("kill", name) => cluster.kill(name).await,
                 ("freeze", name) => cluster.freeze(name).await,
+                ("thaw", name) => cluster.thaw(name),
                 ("leave", name) => {
                     cluster.node(name).leave(3 * SECOND).await;
                     cluster.kill(name).await;
@@ -120,6 +122,9 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait kill-a kill-b kill-c start wait", sole),
         ("peers wait cut wait", alone),
         ("peers wait cut hours", alone),
+        ("peers wait mute wait", alone),
+        ("peers wait freeze-a wait", alone),
+        ("peers wait cut freeze-a kill-b kill-c hours thaw-a wait", alone),
         ("peers session wait cut wait", alone),
         ("peers wait cut wait session cut wait", alone),
         ("peers wait leave-b leave-c", sole),

@@ -22,16 +22,18 @@
 
 mod join;
 mod peers;
+mod refusals;
 mod snapshot;
 
 use std::net::SocketAddr;
 
 use headcount_state::{MemberId, Name, Standing, Time, Version};
-use headcount_swim::{Engine, Members, SeedError};
+use headcount_swim::{Engine, Members, SeedError, WillId};
 
 use self::join::Join;
 pub(crate) use self::join::{JoinPlan, SeedList};
 use self::peers::Peers;
+use self::refusals::Refusals;
 pub(crate) use self::snapshot::Snapshot;
 use crate::doubt::Doubt;
 use crate::state_file::SavedPeer;
@@ -39,20 +41,34 @@ use crate::state_file::SavedPeer;
 /// A node without other seeds looks for its saved peers for this many periods.
 const SEARCH_PERIODS: u32 = 5;
 
+/// A node that is alone probes the ports of at most this many peers in each tick.
+const PROBES_PER_TICK: usize = 3;
+
+/// What the driver must do for the presence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    /// Call [`Presence::port_refused`] if this address refuses a connection.
+    Probe(SocketAddr),
+    CloseWill(WillId),
+}
+
 /// Whether a node exchanges messages with another host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Contact {
     #[default]
     Never,
-    Open,
+    Open {
+        began: Time,
+    },
     Ended {
+        began: Time,
         at: Time,
     },
 }
 
 impl Contact {
     fn is_open(self) -> bool {
-        matches!(self, Contact::Open)
+        matches!(self, Contact::Open { .. })
     }
 }
 
@@ -74,6 +90,10 @@ pub(crate) struct Presence {
     /// When this node was last not ready, or expected nobody. Its first peer gets the full time to answer.
     waiting_since: Time,
     peers: Peers,
+    refusals: Refusals,
+    /// The number of port probes so far, by which the peers take turns.
+    probes: usize,
+    actions: Vec<Action>,
 }
 
 impl Presence {
@@ -82,6 +102,7 @@ impl Presence {
         saved: Option<&[SavedPeer]>,
         is_self: impl Fn(SocketAddr) -> bool,
         plan: JoinPlan,
+        takes_wills: bool,
     ) -> Presence {
         let peers = Peers::new(saved, is_self);
         let has_saved_cluster = peers.seeds().next().is_some();
@@ -93,6 +114,9 @@ impl Presence {
             contact: Contact::Never,
             waiting_since: Time::ZERO,
             peers,
+            refusals: Refusals::new(takes_wills),
+            probes: 0,
+            actions: Vec::new(),
         }
     }
 
@@ -120,8 +144,28 @@ impl Presence {
         self.join.seed_answered(answer);
         match answer {
             Err(SeedError::Myself) => self.peers.refused(now, seed, |_| true),
-            Err(SeedError::Refused) => self.peers.refused(now, seed, |_| engine.trusts_refusals()),
+            Err(SeedError::Refused) => self.port_refused(now, engine, seed),
             _ => {}
+        }
+    }
+
+    pub(crate) fn port_refused(&mut self, now: Time, engine: &Engine, address: SocketAddr) {
+        let refusal_counts = self.refusals.test(engine, self.contact, &self.peers);
+        self.peers.refused(now, address, refusal_counts);
+    }
+
+    pub(crate) fn will_taken(&mut self, member: MemberId, id: WillId) {
+        self.actions.extend(self.refusals.will_taken(member, id).map(Action::CloseWill));
+    }
+
+    pub(crate) fn will_stream_ended(&mut self, now: Time, id: WillId, in_order: bool) {
+        self.refusals.will_ended(now, id, in_order);
+    }
+
+    /// The engine is done with a will. The stream of a peer's will stays open until the next ack.
+    pub(crate) fn will_released(&mut self, now: Time, id: WillId) {
+        if !self.refusals.will_ended(now, id, false) {
+            self.actions.push(Action::CloseWill(id));
         }
     }
 
@@ -162,6 +206,8 @@ impl Presence {
             let is_member = engine.standing() == Standing::Member;
             self.membership = if is_member { Membership::Member } else { Membership::Excluded };
         }
+        let close = |id| self.actions.push(Action::CloseWill(id));
+        self.refusals.drop_spent_wills(engine.host_acked(), close);
 
         if !self.is_ready() || self.expects_nobody() {
             self.waiting_since = now;
@@ -180,6 +226,13 @@ impl Presence {
     pub(crate) fn tick(&mut self, now: Time, engine: &Engine) {
         self.join.tick(now);
         self.review(now, engine);
+        if matches!(self.contact, Contact::Ended { .. }) && self.is_ready() {
+            self.probe_failed_peers(engine);
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Action> {
+        self.actions.pop()
     }
 
     /// The peers for the next write of the state file. A lost peer is kept for `missing_ttl`.
@@ -192,21 +245,35 @@ impl Presence {
     }
 
     fn begin_contact(&mut self, now: Time, engine: &Engine) {
-        self.contact = Contact::Open;
+        self.contact = Contact::Open { began: now };
         self.peers.contact_began();
         self.review(now, engine);
     }
 
     fn end_contact(&mut self, now: Time, engine: &Engine) {
-        self.contact = Contact::Ended { at: now };
+        let Contact::Open { began } = self.contact else { return };
+        self.contact = Contact::Ended { began, at: now };
         let hosts = engine.hosts_of_last_contact().into_iter();
         self.peers.expect_only(hosts.filter_map(|(name, _)| engine.member(name.id())));
         self.review(now, engine);
     }
 
     fn review(&mut self, now: Time, engine: &Engine) {
-        let trusts_refusals = engine.trusts_refusals();
-        self.peers.review(now, engine, self.contact, |_| trusts_refusals);
+        let refusal_counts = self.refusals.test(engine, self.contact, &self.peers);
+        self.peers.review(now, engine, self.contact, refusal_counts);
+    }
+
+    /// Probes the expected peers whose refusal would count. The engine tries a failed member's port only every few minutes.
+    fn probe_failed_peers(&mut self, engine: &Engine) {
+        let refusal_counts = self.refusals.test(engine, self.contact, &self.peers);
+        let is_due =
+            |peer: &&SavedPeer| !engine.table().is_peer(peer.id()) && refusal_counts(peer.id());
+        let due = Vec::from_iter(self.peers.expected().map(|peer| &peer.saved).filter(is_due));
+
+        for _ in 0..due.len().min(PROBES_PER_TICK) {
+            self.probes = self.probes.wrapping_add(1);
+            self.actions.push(Action::Probe(due[self.probes % due.len()].address));
+        }
     }
 
     /// Whether this node has ever been part of its cluster.

@@ -62,7 +62,7 @@ impl Fate {
     /// Whether the peer has gone since the latest contact ended.
     pub(super) fn is_gone_in_silence(self, contact: Contact) -> bool {
         match (self, contact) {
-            (Fate::Gone { since, .. }, Contact::Ended { at }) => since >= at,
+            (Fate::Gone { since, .. }, Contact::Ended { at, .. }) => since >= at,
             (Fate::Gone { .. }, Contact::Never) => true,
             _ => false,
         }
@@ -332,7 +332,7 @@ mod tests {
         let members = engine_with_peers(65, Time::ZERO).snapshot(Time::ZERO);
         let mut peers = lost_at(0..0);
         peers.expect_only(members.others().cloned());
-        for (contact, kept) in [(Contact::Never, 65), (Contact::Open, 33)] {
+        for (contact, kept) in [(Contact::Never, 65), (Contact::Open { began: Time::ZERO }, 33)] {
             peers.keep(Time::ZERO, &peers.choose(&members, 1, SECOND), contact);
             assert_eq!(peers.iter().count(), kept);
         }

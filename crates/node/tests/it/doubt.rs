@@ -135,6 +135,7 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait leave-b freeze-c wait hours forget", sole),
         // The refusals may come from a firewall.
         ("peers wait cut wait kill-b kill-c heal wait", alone),
+        ("peers wait leave-b freeze-c wait kill-c wait", sole),
         ("peers wait evict wait", excluded),
         ("peers wait namesake wait", excluded),
     ] {
@@ -326,4 +327,42 @@ async fn only_a_critical_minority_whose_servers_may_run_does_not_report_none_ser
             assert!(node.health().level >= headcount::health::HealthLevel::Critical);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejecting_firewall_is_no_crash_with_or_without_fast_crash_detection() {
+    for detector in Detector::ALL {
+        for (own_will, peer_will, contact_s) in
+            [(true, true, 30), (true, false, 30), (false, true, 30), (false, true, 2)]
+        {
+            let mut cluster = Cluster::new(1);
+            let node = cluster.add("a", |builder| builder.detector(detector).will(own_will)).await;
+            cluster.add("b", |builder| builder.detector(detector).will(peer_will)).await;
+            sleep(contact_s * SECOND).await;
+            cluster.reject(["a", "b"], ["a", "b"]);
+            sleep(300 * SECOND).await;
+            assert_eq!(
+                owned_keys(&node),
+                [0, 64],
+                "{detector:?} {own_will} {peer_will} {contact_s}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_survivor_of_crashes_just_after_the_start_owns_every_key() {
+    let mut wrong = Vec::new();
+    for size in 2..=6 {
+        for survivor in 0..size {
+            let mut cluster = Cluster::start(size).await;
+            for victim in (0..size).filter(|victim| *victim != survivor) {
+                cluster.kill(&format!("n{victim}")).await;
+            }
+            sleep(30 * SECOND).await;
+            let keys = owned_keys(cluster.node(&format!("n{survivor}")));
+            wrong.extend((keys != [64; 2]).then_some((size, survivor, keys)));
+        }
+    }
+    assert_eq!(wrong, []);
 }

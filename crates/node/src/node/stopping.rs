@@ -60,15 +60,18 @@ impl Node {
             (&*self.inner, tokio::time::Instant::now());
         let (time_left, handler_time) =
             (|| deadline.saturating_sub(start.elapsed()), requester.handler_time());
+        let members = self.members();
+
         // Before the flush, because peers ignore what a handler writes after the departure.
         let _ = timeout(handler_time.min(deadline / 4), self.requester().calls.running.finished())
             .await;
         let (writes, is_flushed) = (store.last_writes(), store.flush(deadline / 2).await);
-        let (acknowledged, complete) =
-            match timeout(time_left(), self.execute(Command::Leave)).await {
-                Ok(Ok(acknowledged)) => (acknowledged, true),
-                _ => (shared.departed_acks(), false),
-            };
+
+        let announce = self.execute(|reply| Command::Leave(members, reply));
+        let (acknowledged, complete) = match timeout(time_left(), announce).await {
+            Ok(Ok(acknowledged)) => (acknowledged, true),
+            _ => (shared.departed_acks(), false),
+        };
         let _ =
             timeout(handler_time.min(time_left()), self.requester().calls.running.quiet()).await;
         let writes_delivered = is_flushed && store.last_writes() == writes;

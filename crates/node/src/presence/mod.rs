@@ -13,6 +13,7 @@
 //!                └───────────────┬──────────────────┘
 //!                                └── leaves, is removed, crashes or refuses ──> Gone
 //!             A peer that is live during contact is Expected again.
+//!             A peer that is live when this node begins to leave is LeftBehind, and Expected after a restart.
 //! ```
 //!
 //! A node is [excluded](Doubt::Excluded) in any phase while it is no member. Otherwise it is [joining](Doubt::Joining)
@@ -38,7 +39,7 @@ pub(crate) use self::snapshot::Snapshot;
 use crate::doubt::Doubt;
 use crate::state_file::SavedPeer;
 
-/// A node without other seeds looks for its saved peers for this many periods.
+/// A node without other seeds looks for the saved peers that it expects for this many periods.
 const SEARCH_PERIODS: u32 = 5;
 
 /// A node that is alone probes the ports of at most this many peers in each tick.
@@ -50,6 +51,8 @@ pub(crate) enum Action {
     /// Call [`Presence::port_refused`] if this address refuses a connection.
     Probe(SocketAddr),
     CloseWill(WillId),
+    /// Write the state file now.
+    Save,
 }
 
 /// Whether a node exchanges messages with another host.
@@ -105,8 +108,11 @@ impl Presence {
         takes_wills: bool,
     ) -> Presence {
         let peers = Peers::new(saved, is_self);
-        let has_saved_cluster = peers.seeds().next().is_some();
-        let search_time = has_saved_cluster.then_some(plan.period * SEARCH_PERIODS);
+        let has_saved_cluster = peers.seeds().any(|peer| !peer.saved.left_together);
+        // Peers that were dead get one period, because they may have returned while this node was down.
+        let periods = if peers.expected_len() > 0 { SEARCH_PERIODS } else { 1 };
+        let search_time = peers.seeds().next().map(|_| plan.period * periods);
+
         Presence {
             join: Join::new(plan, has_saved_cluster, search_time),
             membership: Membership::Member,
@@ -184,8 +190,11 @@ impl Presence {
         self.peers.forget(now, engine, names)
     }
 
-    pub(crate) fn begin_leave(&mut self) {
-        self.membership = Membership::Leaving;
+    pub(crate) fn begin_leave(&mut self, members: &Members) {
+        if !self.is_leaving() {
+            self.membership = Membership::Leaving;
+            self.peers.leave_behind(members);
+        }
     }
 
     /// Call it before each input. After a very long stall, the engine drops its records with the first input.
@@ -238,15 +247,22 @@ impl Presence {
     /// The peers for the next write of the state file. A lost peer is kept for `missing_ttl`.
     pub(crate) fn save(&mut self, now: Time, engine: &Engine, members: &Members) -> Vec<SavedPeer> {
         self.review(now, engine);
-        let ttl = engine.config().missing_ttl;
-        let saved = self.peers.choose(members, engine.table().unix_millis(now), ttl);
+        let saved = self.peers.choose(
+            members,
+            engine.table().unix_millis(now),
+            engine.config().missing_ttl,
+        );
         self.peers.keep(now, &saved, self.contact);
         saved
     }
 
     fn begin_contact(&mut self, now: Time, engine: &Engine) {
+        if self.expects_nobody() {
+            // After a crash, a file that expects nobody would let this node found a second cluster.
+            self.actions.push(Action::Save);
+        }
         self.contact = Contact::Open { began: now };
-        self.peers.contact_began();
+        self.peers.contact_began(now);
         self.review(now, engine);
     }
 

@@ -29,6 +29,10 @@ pub(super) enum Fate {
     Expected,
     /// Failed during contact. Expected after a restart.
     Lost,
+    /// Live when this node began to leave. Expected after a restart, even if it has left too.
+    LeftBehind {
+        has_left: bool,
+    },
     Gone {
         since: Time,
         cause: Cause,
@@ -41,6 +45,8 @@ pub(super) enum Fate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Refused,
+    /// The state file says that the peer is dead.
+    Saved,
     Crashed,
     /// The peer has left, or is evicted or forgotten.
     Removed,
@@ -51,7 +57,7 @@ impl Fate {
         match self {
             Fate::Expected | Fate::Lost => Fate::Gone { since: now, cause },
             Fate::Gone { cause: known, .. } if known < cause => Fate::Gone { since: now, cause },
-            Fate::Gone { .. } | Fate::Dropped => self,
+            Fate::Gone { .. } | Fate::LeftBehind { .. } | Fate::Dropped => self,
         }
     }
 
@@ -79,25 +85,48 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// The fate that follows from the engine's present knowledge.
+    /// The fate that follows from the peer's address if it is live, and otherwise from the sign of its end.
     fn next_fate(
         &self,
         now: Time,
-        engine: &Engine,
         contact: Contact,
-        cause_of: impl Fn(MemberId) -> Option<Cause>,
+        live_at: Option<SocketAddr>,
+        end: Option<MemberEnd>,
     ) -> Fate {
-        let id = self.saved.id();
-        match engine.table().peer_address(id) {
-            Some(_) if !contact.is_open() => self.fate,
-            Some(address) if address == self.saved.address => Fate::Expected,
-            Some(_) => Fate::Dropped,
-            None => match cause_of(id) {
-                Some(cause) => self.fate.gone(now, cause),
-                None if contact.is_open() && self.fate == Fate::Expected => Fate::Lost,
-                None => self.fate,
-            },
+        if let Fate::LeftBehind { has_left } = self.fate {
+            return match end {
+                Some(MemberEnd::Banned) => Fate::Dropped,
+                _ => Fate::LeftBehind { has_left: has_left || end == Some(MemberEnd::Left) },
+            };
         }
+
+        match (live_at, end) {
+            // The state file has restored the leave of the last run.
+            (_, Some(MemberEnd::Left)) if self.saved.left_together => self.fate,
+            (_, Some(MemberEnd::Left | MemberEnd::Banned)) => self.fate.gone(now, Cause::Removed),
+            (_, Some(MemberEnd::Crashed)) => self.fate.gone(now, Cause::Crashed),
+            (_, Some(MemberEnd::Refused)) => self.fate.gone(now, Cause::Refused),
+            _ if !contact.is_open() => self.fate,
+            (Some(address), _) if address == self.saved.address => Fate::Expected,
+            (Some(_), _) => Fate::Dropped,
+            (None, _) if self.fate == Fate::Expected => Fate::Lost,
+            (None, _) => self.fate,
+        }
+    }
+
+    /// The entry of the state file for a peer that is not live.
+    fn to_absent(&self, now_ms: u64) -> Option<SavedPeer> {
+        let mut saved = self.saved.clone();
+        match self.fate {
+            Fate::Dropped | Fate::Gone { cause: Cause::Removed, .. } => return None,
+            Fate::Gone { .. } => saved.dead = true,
+            Fate::LeftBehind { has_left } => saved.left_together = has_left,
+            Fate::Expected | Fate::Lost => saved.dead = false,
+        }
+        if saved.lost_ms == 0 {
+            saved.lost_ms = now_ms;
+        }
+        Some(saved)
     }
 }
 
@@ -126,7 +155,11 @@ impl Peers {
     pub(super) fn new(saved: Option<&[SavedPeer]>, is_self: impl Fn(SocketAddr) -> bool) -> Peers {
         let restore = |saved: &SavedPeer| {
             let is_seed = !is_self(saved.address);
-            let fate = if is_seed { Fate::Expected } else { Fate::Lost };
+            let fate = match (saved.dead, is_seed) {
+                (true, _) => Fate::Gone { since: Time::ZERO, cause: Cause::Saved },
+                (false, true) => Fate::Expected,
+                (false, false) => Fate::Lost,
+            };
             (key(saved), Peer { saved: saved.clone(), fate, is_seed })
         };
         let mut peers = Peers { has_file: saved.is_some(), ..Peers::default() };
@@ -162,17 +195,35 @@ impl Peers {
         }
     }
 
-    pub(super) fn contact_began(&mut self) {
+    /// The peers that left together with this node were kept only to find the cluster again.
+    pub(super) fn contact_began(&mut self, now: Time) {
         if !self.has_file {
             *self = Peers::default();
         }
+        self.change(|list| {
+            for peer in list.values_mut().filter(|peer| peer.saved.left_together) {
+                peer.saved.left_together = false;
+                peer.fate = peer.fate.gone(now, Cause::Removed);
+            }
+        });
+    }
+
+    pub(super) fn leave_behind(&mut self, members: &Members) {
+        self.change(|list| {
+            for host in sample(&live_hosts(members)) {
+                insert(list, host).fate = Fate::LeftBehind { has_left: false };
+            }
+        });
     }
 
     pub(super) fn expect_only(&mut self, hosts: impl Iterator<Item = Member>) {
         self.set_fates(|peer| if peer.fate == Fate::Expected { Fate::Lost } else { peer.fate });
         self.change(|list| {
             for host in hosts {
-                insert(list, SavedPeer::new(&host, 0)).fate = Fate::Expected;
+                let peer = insert(list, SavedPeer::new(&host, 0));
+                if !matches!(peer.fate, Fate::LeftBehind { .. }) {
+                    peer.fate = Fate::Expected;
+                }
             }
         });
     }
@@ -185,13 +236,13 @@ impl Peers {
         refusal_counts: impl Fn(MemberId) -> bool,
     ) {
         let end_of = LazyCell::new(|| engine.member_ends());
-        let cause_of = |id| match end_of(id)? {
-            MemberEnd::Left | MemberEnd::Banned => Some(Cause::Removed),
-            MemberEnd::Crashed => Some(Cause::Crashed),
-            MemberEnd::Refused if refusal_counts(id) => Some(Cause::Refused),
-            _ => None,
-        };
-        self.set_fates(|peer| peer.next_fate(now, engine, contact, cause_of));
+        self.set_fates(|peer| {
+            let id = peer.saved.id();
+            let live_at = engine.table().peer_address(id);
+            let end = if live_at.is_some() { None } else { end_of(id) };
+            let end = end.filter(|end| *end != MemberEnd::Refused || refusal_counts(id));
+            peer.next_fate(now, contact, live_at, end)
+        });
     }
 
     /// No peer listens at this address, unless a firewall has answered.
@@ -235,30 +286,24 @@ impl Peers {
         seeds.iter().map(|seed| (seed.id(), seed.version())).collect()
     }
 
-    /// Chooses the peers for the state file: a sample of the live hosts, and then the latest losses.
+    /// Chooses the peers for the state file: a sample of the live hosts, and then the latest losses, the dead last.
     pub(super) fn choose(&self, members: &Members, now_ms: u64, ttl: Duration) -> Vec<SavedPeer> {
-        let live = Vec::from_iter(members.others().filter(|member| !members.is_session(member)));
+        let live = live_hosts(members);
         let live_addresses = BTreeSet::from_iter(live.iter().map(|member| member.address()));
-        let is_absent = |Peer { saved, fate, .. }: &&Peer| {
-            !matches!(fate, Fate::Dropped | Fate::Gone { cause: Cause::Removed, .. })
-                && !live_addresses.contains(&saved.address)
-                && !members.get(&saved.name).is_some_and(Member::is_live)
-        };
-        let mut absent =
-            Vec::from_iter(self.iter().filter(is_absent).map(|Peer { saved, .. }| {
-                let lost_ms = if saved.lost_ms == 0 { now_ms } else { saved.lost_ms };
-                SavedPeer { lost_ms, ..saved.clone() }
-            }));
+        let mut absent = Vec::from_iter(self.iter().filter_map(|peer| peer.to_absent(now_ms)));
+        absent.retain(|peer| {
+            !live_addresses.contains(&peer.address)
+                && !members.get(&peer.name).is_some_and(Member::is_live)
+        });
 
         // A node that is cut off keeps the addresses that it knew.
         if !live.is_empty() {
             absent.retain(|peer| Duration::from_millis(now_ms.saturating_sub(peer.lost_ms)) < ttl);
         }
-        sort_by_key(&mut absent, |peer| Reverse(peer.lost_ms));
+        sort_by_key(&mut absent, |peer| (peer.dead, Reverse(peer.lost_ms)));
         absent.truncate(SAVED_MAX);
 
-        let step = live.len().div_ceil(SAVED_MAX).max(1);
-        live.into_iter().step_by(step).map(|host| SavedPeer::new(host, 0)).chain(absent).collect()
+        sample(&live).chain(absent).collect()
     }
 
     /// Follows the peers that the state file has from now on, and drops the others unless a reader needs them.
@@ -267,6 +312,7 @@ impl Peers {
         let is_needed = |fate: Fate| match fate {
             Fate::Expected => !contact.is_open(),
             Fate::Gone { since, .. } => now < since + GONE_TIME || fate.is_gone_in_silence(contact),
+            Fate::LeftBehind { .. } => true,
             Fate::Lost | Fate::Dropped => false,
         };
         self.change(|list| {
@@ -281,6 +327,15 @@ impl Peers {
             }
         });
     }
+}
+
+pub(super) fn live_hosts(members: &Members) -> Vec<&Member> {
+    members.others().filter(|member| !members.is_session(member)).collect()
+}
+
+fn sample(hosts: &[&Member]) -> impl Iterator<Item = SavedPeer> {
+    let step = hosts.len().div_ceil(SAVED_MAX).max(1);
+    hosts.iter().step_by(step).map(|host| SavedPeer::new(host, 0))
 }
 
 /// Adds a peer, or updates what the state file says about it.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use headcount_swim::Members;
 
 use super::Contact;
-use super::peers::{Peer, Peers};
+use super::peers::{Cause, Fate, Peer, Peers, live_hosts};
 use crate::doubt::Doubt;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,12 +40,15 @@ impl Snapshot {
 
     /// Whether the node has founded a cluster because no saved peer answers.
     pub(crate) fn misses_saved_peers(&self) -> bool {
-        self.is_founder && self.peers.seeds().next().is_some()
+        let is_missed = |peer: &Peer| {
+            matches!(peer.fate, Fate::Expected | Fate::Gone { cause: Cause::Refused, .. })
+        };
+        self.is_founder && self.peers.seeds().any(is_missed)
     }
 
     /// Whether a saved peer may still run, and is not among these members.
     pub(crate) fn lacks_saved_peer(&self, members: &Members) -> bool {
-        let hosts = Vec::from_iter(members.others().filter(|member| !members.is_session(member)));
+        let hosts = live_hosts(members);
         let is_back = |peer: &Peer| hosts.iter().any(|host| host.address() == peer.saved.address);
         // Peers may come back at other addresses.
         hosts.len() < self.peers.seeds().count()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headcount_seal::KeyList;
 use headcount_state::{MemberId, Name, OwnAttributes};
-use headcount_swim::{BanError, Census, Detector, SeedError};
+use headcount_swim::{BanError, Census, Detector, Members, SeedError};
 use headcount_wire::Facts;
 use tokio::sync::{mpsc, oneshot};
 
@@ -55,8 +55,9 @@ pub(crate) enum Command {
     Census(oneshot::Sender<Census>),
     /// Send news about keys to a member.
     SendStoreNews(MemberId, Bytes),
-    /// Leave the cluster. The reply is the number of peers that acknowledged.
-    Leave(oneshot::Sender<usize>),
+    /// Leave the cluster. The members are those at the start of the leave, before the last writes were delivered. The
+    /// reply is the number of peers that acknowledged.
+    Leave(Members, oneshot::Sender<usize>),
     /// Reply at once. The driver publishes the effects of each input before it takes the next one, so
     /// readers then see all that earlier replies told of.
     Barrier(oneshot::Sender<()>),

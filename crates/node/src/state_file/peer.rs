@@ -20,16 +20,22 @@ pub(crate) struct SavedPeer {
     /// See [`version_text`]. Absent up to release 0.1.3.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) claim: String,
+    /// The peer is known to be dead, so its address is merely tried. Absent up to release 0.1.9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dead: bool,
+    /// The peer left while this node was leaving too. The file has a separate list for such peers.
+    #[serde(skip)]
+    pub(crate) left_together: bool,
 }
 
 impl SavedPeer {
     pub(crate) fn new(member: &Member, lost_ms: u64) -> SavedPeer {
         SavedPeer {
             name: member.name().to_string(),
-            address: member.address(),
             lost_ms,
             zone: member.zone().to_owned(),
             claim: version_text(member.life(), member.incarnation()),
+            ..SavedPeer::without_name(member.address())
         }
     }
 
@@ -40,6 +46,8 @@ impl SavedPeer {
             lost_ms: 0,
             zone: String::new(),
             claim: String::new(),
+            dead: false,
+            left_together: false,
         }
     }
 

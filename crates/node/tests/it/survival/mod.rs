@@ -2,6 +2,7 @@
 
 mod clocks;
 mod evicted;
+mod expected_peers;
 mod files;
 mod former_peers;
 mod images;

@@ -1,23 +1,28 @@
-//! Tells the log and the problems where this node stands.
+//! Tells the log and the problems that this node misses its peers.
+
+use headcount_swim::Members;
 
 use crate::presence::Snapshot;
-use crate::problem::{Problem, ProblemKind, ProblemReporter};
+use crate::problem::{ProblemReporter, alone};
 
 #[derive(Debug)]
 pub(super) struct PresenceReport {
     reporter: ProblemReporter,
+    /// A session leaves the log to its agent.
+    is_quiet: bool,
 }
 
 impl PresenceReport {
-    pub(super) fn new(reporter: ProblemReporter) -> PresenceReport {
-        PresenceReport { reporter }
+    pub(super) fn new(reporter: ProblemReporter, is_quiet: bool) -> PresenceReport {
+        PresenceReport { reporter, is_quiet }
     }
 
-    pub(super) fn update(&self, presence: &Snapshot) {
-        let message = "no peer of the last run answers, and there are no other seeds, so this node is a cluster of \
-                       one until they do";
-        let remedy = "start them, or stop this node and delete its state file if they are gone";
-        let problem = || Problem::public(ProblemKind::OldPeersSilent, message, remedy);
-        self.reporter.set(presence.misses_saved_peers().then(problem));
+    pub(super) fn update(&self, presence: &Snapshot, members: &Members) {
+        let problem = alone::of(presence, members);
+        if self.is_quiet {
+            self.reporter.set_without_log(problem)
+        } else {
+            self.reporter.set(problem)
+        }
     }
 }

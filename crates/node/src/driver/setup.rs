@@ -66,7 +66,7 @@ impl<T: Transport> Driver<T> {
         let problems = &channels.answers.shared.problems;
 
         Box::new(Driver {
-            presence_report: PresenceReport::new(problems.reporter()),
+            presence_report: PresenceReport::new(problems.reporter(), settings.quiet),
             event_log: EventLog::new(settings.quiet, is_tcp_only(&transport)),
             endpoint: Endpoint::new(transport, problems),
             streams: Streams::new(limits, &channels.kept),

@@ -7,6 +7,7 @@ mod parameters;
 mod stopping;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -512,6 +513,18 @@ impl Node {
         let mut names = self.inner.shared.presence.load().seed_names();
         names.retain(|name| self.member(name).is_none_or(|member| !member.is_live()));
         names
+    }
+
+    /// What this node knows about the peers of its state file, or of its latest silence, that are not live:
+    ///
+    /// - `silent`: expected, and was live in this process.
+    /// - `saved`: expected, and known only from the state file.
+    /// - `refused`: not expected, but not proven dead in this process.
+    /// - `dead`: proven dead.
+    /// - `removed`: has left, or is evicted or forgotten.
+    #[doc(hidden)]
+    pub fn absent_peers(&self) -> BTreeMap<String, &'static str> {
+        self.inner.shared.presence.load().absent_peers(&self.members())
     }
 
     /// The bans that this node knows of. See [`Node::evict`].

@@ -127,9 +127,6 @@ impl Join {
 
     pub(super) fn sees_members(&mut self, now: Time, live: usize, awaits_table: bool) {
         self.awaited_members.take_if(|awaited| live >= *awaited);
-        if live > 1 && self.is_founder() {
-            self.phase = Phase::Joined;
-        }
         if live > 1
             && let Phase::Searching { first_peer } = &mut self.phase
         {

@@ -1,12 +1,14 @@
 //! What the readers of a node's presence see: its handles, the seed resolver, the store and the problems.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use headcount_swim::Members;
+use headcount_swim::{Member, Members};
 
 use super::Contact;
 use super::peers::{Cause, Fate, Peer, Peers, live_hosts};
 use crate::doubt::Doubt;
+use crate::state_file::SavedPeer;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Snapshot {
@@ -38,12 +40,38 @@ impl Snapshot {
         names(self.peers.iter().filter(|peer| peer.fate.is_gone_in_silence(self.contact)))
     }
 
-    /// Whether the node has founded a cluster because no saved peer answers.
-    pub(crate) fn misses_saved_peers(&self) -> bool {
-        let is_missed = |peer: &Peer| {
-            matches!(peer.fate, Fate::Expected | Fate::Gone { cause: Cause::Refused, .. })
+    pub(crate) fn has_met_peer(&self) -> bool {
+        self.contact != Contact::Never
+    }
+
+    /// The peers for which the node is alone. A restarted node also misses the peers that refuse it, as a firewall may.
+    pub(crate) fn missed_peers(&self) -> Vec<&SavedPeer> {
+        let is_alone = matches!(self.doubt(), Some(Doubt::Alone { .. }));
+        let is_lone_founder = self.is_founder && !self.has_met_peer();
+        let is_missed = |peer: &&Peer| match peer.fate {
+            Fate::Expected => is_alone || is_lone_founder,
+            Fate::Gone { cause: Cause::Refused, .. } => is_lone_founder,
+            _ => false,
         };
-        self.is_founder && self.peers.seeds().any(is_missed)
+        self.peers.iter().filter(is_missed).map(|peer| &peer.saved).collect()
+    }
+
+    /// See [`Node::absent_peers`](crate::Node::absent_peers).
+    pub(crate) fn absent_peers(&self, members: &Members) -> BTreeMap<String, &'static str> {
+        let entry = |Peer { saved, fate, .. }: &Peer| {
+            let state = match (fate, self.contact) {
+                (Fate::Expected, Contact::Never) => "saved",
+                (Fate::Expected, Contact::Ended { .. }) => "silent",
+                _ => match fate.cause()? {
+                    Cause::Refused | Cause::Saved => "refused",
+                    Cause::Crashed => "dead",
+                    Cause::Removed => "removed",
+                },
+            };
+            let is_live = members.get(&saved.name).is_some_and(Member::is_live);
+            (!is_live && !saved.name.is_empty()).then(|| (saved.name.clone(), state))
+        };
+        self.peers.iter().filter_map(entry).collect()
     }
 
     /// Whether a saved peer may still run, and is not among these members.

@@ -94,4 +94,5 @@ kinds! {
     LossyLink => "lossy_link",
     NoneServing => "none_serving",
     ParametersDiffer => "parameters_differ",
+    Alone => "alone",
 }

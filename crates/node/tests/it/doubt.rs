@@ -366,3 +366,52 @@ async fn the_survivor_of_crashes_just_after_the_start_owns_every_key() {
     }
     assert_eq!(wrong, []);
 }
+
+/// The problems that name the missed peers.
+fn problems_of_doubt(node: &Node) -> Vec<String> {
+    let mut problems = node.problems();
+    problems.retain(|problem| ["alone", "old_peers_silent"].contains(&&*problem.kind));
+    problems.iter().map(|problem| format!("{}: {}", problem.kind, problem.text)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_problem_names_the_silent_peers_and_the_commands_that_end_the_doubt() {
+    let forget_each = "`headcount forget b`, `headcount forget c`";
+    for (steps, kind, names, commands) in [
+        ("peers wait cut wait", "alone", "(b, c)", "`headcount evict b`, `headcount evict c`"),
+        ("peers wait leave-b freeze-c wait", "alone", "(c)", "run `headcount forget --all-down`"),
+        (
+            "peers wait cut kill-a start wait session cut wait",
+            "old_peers_silent",
+            "(b, c)",
+            forget_each,
+        ),
+    ] {
+        let scene = Scene::after(steps, Detector::Observers).await;
+        let node = scene.node();
+        let [text] = &problems_of_doubt(node)[..] else { panic!("{steps}") };
+        assert!(
+            text.starts_with(kind) && text.contains(names) && text.ends_with(commands),
+            "{text}"
+        );
+
+        for peer in PEERS {
+            match commands.contains("evict") {
+                true => node.evict(peer, 60 * SECOND, "").await.unwrap(),
+                false => _ = node.forget(&[peer]).await.unwrap(),
+            }
+        }
+        sleep(SECOND).await;
+        assert_eq!((node.doubt(), problems_of_doubt(node)), (None, vec![]), "{steps}");
+        assert_eq!(node.absent_peers()["c"], "removed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_problem_names_at_most_ten_peers() {
+    let cluster = Cluster::start(13).await;
+    cluster.cut(["n0"], cluster.nodes().map(Node::name));
+    sleep(6 * SECOND).await;
+    let text = problems_of_doubt(cluster.node("n0")).concat();
+    assert!(text.contains("n9, n10 and 2 more)"), "{text}");
+}

@@ -1,0 +1,61 @@
+//! The problem of a node that misses its peers: which peers are silent, and how an operator removes them.
+
+use std::collections::BTreeSet;
+
+use headcount_swim::{Member, Members};
+
+use crate::doubt::Doubt;
+use crate::presence::Snapshot;
+use crate::problem::{Problem, ProblemKind};
+use crate::state_file::SavedPeer;
+use crate::text;
+
+/// The problem names at most this many peers.
+const NAMED_MAX: usize = 10;
+
+pub(crate) fn of(presence: &Snapshot, members: &Members) -> Option<Problem> {
+    let peers = presence.missed_peers();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let named = &peers[..peers.len().min(NAMED_MAX)];
+    let mut names = Vec::from_iter(named.iter().copied().map(label)).join(", ");
+    if peers.len() > named.len() {
+        names += &format!(" and {} more", peers.len() - named.len());
+    }
+    let (kind, finding) = match presence.has_met_peer() {
+        true => (ProblemKind::Alone, "this node has lost contact with its peers"),
+        false => (ProblemKind::OldPeersSilent, "no peer of the last run answers"),
+    };
+    let effect = match presence.doubt() {
+        Some(Doubt::Alone { .. }) => "is in doubt and owns no key",
+        _ => "is a cluster of one",
+    };
+    let message = format!("{finding} ({names}), so the node {effect}");
+
+    let command = |peer: &&SavedPeer| {
+        let name = text::shell_operand(&peer.name);
+        match members.get(&peer.name).is_some_and(Member::is_live) {
+            true => format!("`headcount evict {name}`"),
+            false if presence.has_met_peer() => "`headcount forget --all-down`".to_owned(),
+            false => format!("`headcount forget {name}`"),
+        }
+    };
+    let removal = match named.iter().any(|peer| peer.name.is_empty()) {
+        true => "stop this node and delete its state file".to_owned(),
+        false => format!(
+            "run {}",
+            Vec::from_iter(BTreeSet::from_iter(named.iter().map(command))).join(", ")
+        ),
+    };
+    let remedy =
+        format!("check the network and the peers; once they are known to be dead, {removal}");
+    Some(Problem::public(kind, message, remedy))
+}
+
+/// The state files of the first release have only addresses.
+fn label(peer: &SavedPeer) -> String {
+    text::spare(&peer.name);
+    if peer.name.is_empty() { peer.address.to_string() } else { peer.name.clone() }
+}

@@ -356,7 +356,7 @@ impl Node {
     ) -> JoinReport {
         let seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
         let mut report = JoinReport::default();
-        let was_alone = self.members().live_len() <= 1;
+        let was_alone = !self.inner.shared.knows_other_host();
         let joined = async {
             join(&self.inner.commands, seeds, &mut report).await;
             self.published().await;

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::doubt::Doubt;
 use crate::store::{LOOK_INTERVAL, Store};
 use crate::task::boxed;
 
@@ -20,6 +21,8 @@ pub(super) struct FirstSync {
     /// Compares this node with its peers, once for all callers. After its end, no caller waits any more.
     comparisons: OnceLock<JoinHandle<()>>,
     has_matched_peers: AtomicBool,
+    /// When this node first knew another host.
+    first_host: OnceLock<Instant>,
     /// The store counts as complete only because its peers were silent. It catches up when a peer answers.
     pub(super) is_provisional: AtomicBool,
 }
@@ -59,11 +62,26 @@ impl Store {
         let _ = timeout(Store::FIRST_SYNC_TIMEOUT, waiting).await;
     }
 
+    pub(super) fn note_first_host(&self) {
+        if self.inner.shared.knows_other_host() {
+            self.inner.first_sync.first_host.get_or_init(Instant::now);
+        }
+    }
+
     /// Starts the comparisons once the node has peers.
     fn may_synchronize_soon(&self) -> bool {
         let shared = &self.inner.shared;
-        if shared.doubt().is_some() {
-            return shared.is_running() && self.inner.clock.uptime() < Store::FIRST_SYNC_TIMEOUT;
+        if let Some(doubt) = shared.doubt() {
+            // A node that has just met a host is alone until that host acknowledges a ping.
+            self.note_first_host();
+            let met = self
+                .inner
+                .first_sync
+                .first_host
+                .get()
+                .filter(|_| matches!(doubt, Doubt::Alone { .. }));
+            let waited = met.map_or(self.inner.clock.uptime(), Instant::elapsed);
+            return shared.is_running() && waited < Store::FIRST_SYNC_TIMEOUT;
         }
         let start = || tokio::spawn(boxed(self.clone().compare_until_synchronized()));
         !self.inner.first_sync.comparisons.get_or_init(start).is_finished()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Name, Status};
 use headcount_store::{Message, Output};
-use headcount_swim::{Event, Member, StoreInput, follow_members};
+use headcount_swim::{Event, Member, Members, StoreInput, follow_members};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -45,6 +45,7 @@ impl StoreTask {
         let maps = self.shared.problems.reporter();
         let (lagging, mut pause) = (self.shared.problems.reporter(), CHECK_INTERVAL);
         let (mut ready_since, mut catching_up_since) = (None, None);
+        let mut followed = None;
         loop {
             let (due, latest) = (self.store.lock().poll_timeout(), Instant::now() + pause);
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
@@ -76,6 +77,7 @@ impl StoreTask {
             if self.store.is_provisional() && self.shared.knows_other_host() {
                 self.store.catch_up();
             }
+            self.follow_hosts(&mut followed);
             let now = self.store.change(|store| {
                 let now = self.store.set_time(store);
                 store.tick(now);
@@ -91,7 +93,7 @@ impl StoreTask {
             // An isolated node reports that as its problem, and cannot know whether any keys differ.
             let is_catching_up = !has_caught_up
                 && !self.shared.report.load().isolated
-                && self.shared.members().live_len() > 1;
+                && self.shared.knows_other_host();
             catching_up_since =
                 is_catching_up.then(|| catching_up_since.unwrap_or_else(Instant::now));
             let catching_up = catching_up_since.map_or(Duration::ZERO, |since| since.elapsed());
@@ -104,12 +106,32 @@ impl StoreTask {
         }
     }
 
-    /// Failed members count as peers while this node may be cut off from them.
+    /// While the store catches up, tells it which members are sessions. `followed` holds the members of the last call.
+    fn follow_hosts(&self, followed: &mut Option<Members>) {
+        if self.store.lock().has_caught_up() {
+            *followed = None;
+            return;
+        }
+        let members = self.shared.members();
+        if followed.as_ref().is_some_and(|known| known.shares_list_with(&members)) {
+            return;
+        }
+
+        let sessions = members.iter_shared().filter(|member| members.is_session(member));
+        let sessions = sessions.map(|session| session.id()).collect();
+        self.store.lock().set_sessions(sessions);
+        self.store.note_first_host();
+        *followed = Some(members);
+    }
+
+    /// Failed hosts count as peers while this node may be cut off from them.
     fn complete_if_alone(&self, ready_since: Instant) {
         let own = self.store.lock().owner().member;
+        let members = self.shared.members();
         let may_be_cut_off = self.shared.doubt().is_some();
         let is_peer = |member: &Member| {
             member.id() != own
+                && !members.is_session(member)
                 && (member.is_live() || (may_be_cut_off && member.status() != Status::Left))
         };
         if ready_since.elapsed() >= ALONE_AFTER

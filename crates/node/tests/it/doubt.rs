@@ -266,6 +266,60 @@ async fn a_store_that_was_complete_behind_a_cut_is_synchronized_only_with_the_da
     assert!(store.map("flags", None).get("dark").is_some());
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_starts_behind_a_cut_waits_for_the_data_of_a_host_and_not_of_a_session() {
+    let mut wrong = Vec::new();
+    for start in ["start", "start-with-seeds"] {
+        for sessions in [0, 1, 5] {
+            let steps =
+                format!("peers wait cut kill-a {start} {} wait", "session cut ".repeat(sessions));
+            let mut scene = Scene::after(&steps, Detector::Observers).await;
+            let node = scene.node().clone();
+            let is_early = node.store().is_synchronized();
+            assert!(node.problems().iter().all(|problem| problem.kind != "keys_differ"), "{steps}");
+
+            // The sessions answer sooner than the hosts.
+            scene.step("heal").await;
+            scene.cluster.delay(SECOND / 10, PEERS, scene.cluster.nodes().map(Node::name));
+            let is_live = |peer: &&str| node.member(peer).is_some_and(|it| it.is_live());
+            scene.cluster.until(|| node.is_ready() && PEERS.iter().any(is_live)).await;
+            node.store().first_sync().await;
+            let has_entry = node.store().map("flags", None).get("dark").is_some();
+            wrong.extend((is_early || !has_entry).then_some((steps, is_early, has_entry)));
+        }
+    }
+    assert_eq!(wrong, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_with_a_session_catches_up_when_it_joins_a_cluster() {
+    let mut scene = Scene::after("session wait", Detector::Observers).await;
+    let peer = scene.cluster.add("b", |_| Node::builder("testing").name("b")).await;
+    peer.store().map("flags", None).put("dark", "chosen").unwrap();
+    scene.step("wait").await;
+    assert!(scene.node().join([peer.address()], SECOND).await.members() > 1);
+    timeout(5 * SECOND, scene.node().store().complete()).await.unwrap().unwrap();
+    assert!(scene.node().store().map("flags", None).get("dark").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_doubt_does_not_reopen_a_synchronized_store() {
+    for fault in ["cut", "freeze-a"] {
+        let mut scene =
+            Scene::after("peers wait kill-a start session wait", Detector::Observers).await;
+        let store = scene.node().store().clone();
+        for step in [fault, "heal"] {
+            scene.cluster.thaw("a");
+            scene.step(step).await;
+            for _ in 0..6_000 {
+                assert!(store.is_synchronized(), "{fault} {step}");
+                sleep(SECOND / 200).await;
+            }
+        }
+        assert_eq!(scene.node().doubt(), None);
+    }
+}
+
 /// Two nodes, neither of which has begun the cluster.
 async fn new_cluster() -> Cluster {
     let mut cluster = Cluster::new(1);

@@ -100,7 +100,7 @@ impl Store {
         let exchange = &self.exchange;
         let news = exchange.news.first().map(|_| exchange.next_news);
         let reminder = (!exchange.gossiped.is_empty()).then_some(exchange.next_reminder);
-        let question = self.catch_up.next_question().filter(|_| !exchange.peers.is_empty());
+        let question = self.catch_up.next_question(&exchange.peers);
         let expiries = [self.expiries.next_due(), self.shared.next_expiry()];
         expiries.into_iter().chain([news, reminder, question, exchange.pulls.due()]).flatten().min()
     }

@@ -5,6 +5,7 @@
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use headcount_tests::{Agent, cluster_name, eventually, program, request, skip};
 use serde_json::{Value, json};
@@ -328,6 +329,41 @@ fn a_running_cluster_of_0_1_8_is_upgraded_and_rolled_back() {
 #[test]
 fn a_running_cluster_of_0_1_9_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.9", 27_959);
+}
+
+/// Writes the state file of `a`, which bans a name and then stops together with its only peer.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn stop_together(state: &Path) {
+    let time = Duration::from_secs(15);
+    let mut cluster = headcount::testing::Cluster::new(1);
+    let a = cluster.add("a", |builder| builder.state_file(state)).await;
+    let b = cluster.add("b", |builder| builder).await;
+    a.evict("stranger", time * 1_000, "").await.expect("a ban");
+    tokio::time::sleep(time).await;
+    tokio::join!(a.leave(time), b.leave(time));
+    a.shutdown().await;
+}
+
+#[test]
+fn after_a_scale_down_every_release_reads_the_state_file_and_expects_no_peer() {
+    for older in RELEASES.into_iter().filter_map(|(release, _)| older(release)) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let state = folder.path().join("state");
+        stop_together(&state);
+        assert!(std::fs::read_to_string(&state).unwrap().contains("left_together"));
+
+        let mut command = Command::new(&older);
+        command.args(["agent", "--name", "a", "--cluster", "testing", "--state"]).arg(&state);
+        command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+        let agent = Agent::spawn("a", command);
+        eventually("the ban is restored", || agent.get("/v1/bans")[0]["name"] == "stranger");
+        eventually("it is ready", || request(&agent.http, "GET", "/readyz", "").0 == 200);
+        let view = agent.get("/v1/view");
+        assert!(
+            view["doubt"].is_null() && !view.to_string().contains("old_peers"),
+            "{older:?}: {view}"
+        );
+    }
 }
 
 /// Later releases report their health.

@@ -11,13 +11,15 @@ pub enum Doubt {
     Excluded,
     /// The node has not joined its cluster yet.
     Joining,
-    /// The node expects peers, but has heard none for three protocol periods. They may be dead, or run behind a network
-    /// partition. An agent's own HTTP sessions are not peers.
+    /// The node expects peers, but has contact with none. They may be dead, or run behind a network partition. Contact
+    /// ends after three silent protocol periods, a stall of one detection time, or three detection times without an
+    /// answer to a ping. An agent's own HTTP sessions are not peers.
     ///
-    /// A node expects the peers that were live at its last contact, and those of its
-    /// [state file](crate::Builder::state_file). It stops expecting a peer that has left, is evicted or forgotten, is
-    /// proven dead, or refuses connections. Refusals that begin with an isolation may come from a firewall, and count only
-    /// after the proven crash of another peer. Time alone never ends this doubt.
+    /// A node expects the peers that were live at the last answer, and those of its
+    /// [state file](crate::Builder::state_file) that were not known to be dead. It stops expecting a peer that has left,
+    /// is evicted or forgotten, is proven dead, or refuses connections. A refusal does not count if it may come from a
+    /// firewall, because the peer's host has not closed the stream of [fast crash detection](crate::Builder::will).
+    /// Time alone never ends this doubt.
     #[non_exhaustive]
     Alone {
         /// The number of expected peers.

@@ -407,8 +407,8 @@ async fn a_rejecting_firewall_is_no_crash_with_or_without_fast_crash_detection()
 #[tokio::test(start_paused = true)]
 async fn the_survivor_of_crashes_just_after_the_start_owns_every_key() {
     let mut wrong = Vec::new();
-    for size in 2..=6 {
-        for survivor in 0..size {
+    for size in [2, 3, 6, 12] {
+        for survivor in [0, size / 2, size - 1] {
             let mut cluster = Cluster::start(size).await;
             for victim in (0..size).filter(|victim| *victim != survivor) {
                 cluster.kill(&format!("n{victim}")).await;

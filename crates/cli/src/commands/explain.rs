@@ -116,8 +116,8 @@ fn text(
 ) -> String {
     let state = State::in_view(member, view);
     let MemberView { name, address, generation, incarnation, .. } = member;
-    let mut lines: Vec<String> = match summary::doubt(view, terminal) {
-        Some(doubt) => vec![doubt],
+    let mut lines: Vec<String> = match summary::distrust(view, terminal) {
+        Some(distrust) => vec![distrust],
         None => summary::findings(view).iter().map(|finding| terminal.wrap(finding, 2)).collect(),
     };
     // A node whose view cannot be trusted is not shown as up. The record may belong to another process with its name.

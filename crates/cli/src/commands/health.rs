@@ -14,7 +14,7 @@ use crate::output;
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::state::{State, replaced_count, sentence};
-use crate::show::summary::{agreement, doubt, with_remedy};
+use crate::show::summary::{agreement, distrust, with_remedy};
 use crate::show::terminal::{Colour, Terminal};
 use crate::show::verdict::{Counts, Verdict, is_sure};
 
@@ -90,9 +90,9 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
 
 /// The text of `doctor`, without its notes.
 pub(crate) fn problems(view: &View, terminal: &Terminal) -> String {
-    match doubt(view, terminal) {
+    match distrust(view, terminal) {
         // The node's problems with other members follow from its own, so they are omitted.
-        Some(doubt) => doubt,
+        Some(distrust) => distrust,
         None if view.problems.is_empty() => "no problems found".to_owned(),
         None => describe_all(&view.problems, &view.members, terminal).join("\n"),
     }
@@ -119,8 +119,8 @@ pub(crate) fn text(
     flags: &str,
     terminal: &Terminal,
 ) -> String {
-    if let Some(doubt) = doubt(view, terminal) {
-        return doubt;
+    if let Some(distrust) = distrust(view, terminal) {
+        return distrust;
     }
     let (level, missing) = (&health.level, unreplaced(health));
     let all_agree = health.agree == health.of;

@@ -13,7 +13,7 @@ use crate::client::Agent;
 use crate::client::source::Source;
 use crate::failure::Failure;
 use crate::show::format::list_some;
-use crate::show::summary::doubt;
+use crate::show::summary::distrust;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 use crate::{input, output};
@@ -130,17 +130,17 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
 /// No agent answers, or the agent cannot speak for its cluster.
 pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
     let cluster = Source::Agent(args.agent.clone()).view_for_text().await?;
-    let doubt = doubt(&cluster, &Terminal::now());
+    let distrust = distrust(&cluster, &Terminal::now());
     let view: KeysView = args.agent.get("/v1/keys").await?;
-    match &doubt {
+    match &distrust {
         _ if args.json => output::json(&view)?,
-        Some(doubt) => output::line(doubt)?,
+        Some(distrust) => output::line(distrust)?,
         None => output::line(&describe(&view))?,
     }
     for problem in cluster.problems.iter().filter(|problem| problem.is(ProblemKind::RevokedKey)) {
         output::note(&format!("warning: {}", text::escape_controls(&problem.text)));
     }
-    if doubt.is_none() { Ok(()) } else { Err(Failure::Reported) }
+    if distrust.is_none() { Ok(()) } else { Err(Failure::Reported) }
 }
 
 fn read_ticket(path: &Path) -> Result<Ticket, Failure> {

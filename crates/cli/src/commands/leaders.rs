@@ -12,7 +12,7 @@ use crate::output;
 use crate::show::format::moment;
 use crate::show::table;
 use crate::show::terminal::Terminal;
-use crate::show::verdict::Doubt;
+use crate::show::verdict::Distrust;
 
 /// The kinds of the agent's problems that concern leaders, and are not among the warnings of a group or a leader.
 const PROBLEMS: [ProblemKind; 5] = [
@@ -47,19 +47,19 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     }
     let leaders: Vec<LeaderView> = args.agent.get("/v1/leaders").await?;
     let view: View = args.agent.get("/v1/view").await?;
-    let doubt = Doubt::of(&view).map(|doubt| {
-        format!("WARNING: {}, so this list may be out of date", doubt.sentence(&view))
+    let distrust = Distrust::of(&view).map(|distrust| {
+        format!("WARNING: {}, so this list may be out of date", distrust.sentence(&view))
     });
-    let is_unsure = doubt.is_some() && leaders.iter().any(|it| it.member != view.node);
+    let is_unsure = distrust.is_some() && leaders.iter().any(|it| it.member != view.node);
     if args.json {
         output::json(&leaders)?;
-        if let Some(doubt) = &doubt {
-            output::note(doubt);
+        if let Some(distrust) = &distrust {
+            output::note(distrust);
         }
     } else {
         let groups: Option<Vec<GroupView>> = args.agent.get_if_known("/v1/groups").await?;
         let groups = groups.unwrap_or_default();
-        let warnings = doubt.into_iter().chain(warnings(&leaders, &groups, &view.problems));
+        let warnings = distrust.into_iter().chain(warnings(&leaders, &groups, &view.problems));
         let flags = args.agent.flags();
         print(&leaders, &groups, warnings.map(|warning| Flags::Agent(&flags).add_to(&warning)))?;
     }

@@ -66,10 +66,10 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if args.json {
         output::json(&quorum)?;
     } else {
-        let doubt = summary::doubt(&view, &terminal);
+        let distrust = summary::distrust(&view, &terminal);
         // The quorum of a node that has not joined is meaningless.
         let text = view.joined.then(|| text(&quorum, &terminal));
-        output::line(&doubt.into_iter().chain(text).collect::<Vec<_>>().join("\n"))?;
+        output::line(&distrust.into_iter().chain(text).collect::<Vec<_>>().join("\n"))?;
     }
     if quorum.majority && view.joined { Ok(()) } else { Err(Failure::Reported) }
 }

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::state::State;
-use crate::show::summary::doubt;
+use crate::show::summary::distrust;
 use crate::show::terminal::{Terminal, remark};
 use crate::show::verdict::partition;
 use crate::{input, output};
@@ -103,8 +103,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<String, Failure> {
     let silent = |_| Failure::Unmet("the agent or node has not answered".to_owned());
     let view = timeout_at(deadline, source.view_for_text()).await.map_err(silent)??;
-    if let Some(doubt) = doubt(&view, &Terminal::PLAIN) {
-        return Err(Failure::Unmet(doubt));
+    if let Some(distrust) = distrust(&view, &Terminal::PLAIN) {
+        return Err(Failure::Unmet(distrust));
     }
     let mut live = plural(view.live as u64, "live member");
     // A restarted agent without seeds is alone until its cluster finds it.

@@ -11,7 +11,7 @@ use headcount::view::ReportView;
 use crate::client::source::{Source, SourceArgs};
 use crate::failure::Failure;
 use crate::output;
-use crate::show::summary::doubt;
+use crate::show::summary::distrust;
 use crate::show::terminal::Terminal;
 
 /// The flags of `headcount report`.
@@ -67,7 +67,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
     }
     if args.form.is_text() {
-        doubt(&view, &Terminal::now()).map_or(Ok(()), |doubt| output::line(&doubt))?;
+        distrust(&view, &Terminal::now()).map_or(Ok(()), |distrust| output::line(&distrust))?;
     }
     args.form.show_with_flags(&report, &flags)
 }

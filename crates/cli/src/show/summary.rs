@@ -12,7 +12,7 @@ use crate::show::names::ranges;
 use crate::show::state::State;
 use crate::show::table::{Cell, flow};
 use crate::show::terminal::{Colour, Terminal};
-use crate::show::verdict::{Counts, Doubt, partition};
+use crate::show::verdict::{Counts, Distrust, partition};
 
 /// A list of names in a heading is at most this wide.
 const NAMES_WIDTH: usize = 48;
@@ -25,7 +25,7 @@ pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
 /// As [`heading`], with another verdict on the views. An empty one is left out.
 pub(crate) fn heading_with(view: &View, agreement: &str, terminal: &Terminal) -> String {
     let headline = headline(view, agreement, terminal);
-    doubt(view, terminal).unwrap_or_else(|| {
+    distrust(view, terminal).unwrap_or_else(|| {
         let findings = findings(view).into_iter().map(|finding| terminal.wrap(&finding, 2));
         [headline].into_iter().chain(findings).collect::<Vec<_>>().join("\n")
     })
@@ -104,14 +104,14 @@ pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
 }
 
 /// Says why this node's view cannot be trusted, and what to do. `None` if it can.
-pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
-    let (View { node, problems, .. }, doubt) = (view, Doubt::of(view)?);
-    let title = terminal.paint(doubt.title(), Some(Colour::Red));
-    let mut lines = vec![terminal.wrap(&format!("{title}  {}", doubt.sentence(view)), 2)];
+pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
+    let (View { node, problems, .. }, distrust) = (view, Distrust::of(view)?);
+    let title = terminal.paint(distrust.title(), Some(Colour::Red));
+    let mut lines = vec![terminal.wrap(&format!("{title}  {}", distrust.sentence(view)), 2)];
     lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
         match &problem.remedy {
             // The first line already describes the problem.
-            Some(remedy) if doubt == Doubt::Isolated && problem.is(ProblemKind::Isolated) => {
+            Some(remedy) if distrust == Distrust::Isolated && problem.is(ProblemKind::Isolated) => {
                 terminal.wrap(&format!("  next: {remedy}"), 8)
             }
             _ => explain(problem, terminal),
@@ -270,10 +270,10 @@ pub(crate) mod tests {
         let displaced = View { joined: false, problems, ..view(vec![member("n1", "alive")]) };
         let expected = "NOT JOINED  n1 is not part of the cluster shop\n\
                         another process has the name n1\n  next: rename it";
-        assert_eq!(doubt(&displaced, &Terminal::PLAIN).as_deref(), Some(expected));
+        assert_eq!(distrust(&displaced, &Terminal::PLAIN).as_deref(), Some(expected));
         let left = View { joined: false, ..view(vec![member("n1", "left")]) };
-        assert!(doubt(&left, &Terminal::PLAIN).is_some_and(|text| text.contains("leaving")));
-        assert_eq!(doubt(&view(Vec::new()), &Terminal::PLAIN), None);
+        assert!(distrust(&left, &Terminal::PLAIN).is_some_and(|text| text.contains("leaving")));
+        assert_eq!(distrust(&view(Vec::new()), &Terminal::PLAIN), None);
     }
 
     #[test]

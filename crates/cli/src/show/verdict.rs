@@ -13,48 +13,48 @@ use crate::show::state::{State, replaced_count, successor};
 /// A verdict names at most this many members of one state.
 const NAMES_MAX: usize = 3;
 
-/// Why a node's view of its cluster cannot be trusted.
+/// Why a command does not trust a view. Unlike a [`headcount::Doubt`], it follows from the view alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub(crate) enum Distrust {
     NotJoined,
     Stalled,
     Isolated,
     NotReached,
 }
 
-impl Doubt {
-    pub(crate) fn of(view: &View) -> Option<Doubt> {
-        Doubt::all(view).next()
+impl Distrust {
+    pub(crate) fn of(view: &View) -> Option<Distrust> {
+        Distrust::all(view).next()
     }
 
-    /// The doubts that apply to a view, the most serious first.
-    pub(crate) fn all(view: &View) -> impl Iterator<Item = Doubt> {
+    /// The reasons that apply to a view, the most serious first.
+    pub(crate) fn all(view: &View) -> impl Iterator<Item = Distrust> {
         let has = |kind: ProblemKind| view.problems.iter().any(|problem| problem.is(kind));
-        let doubts = [
-            (Doubt::NotJoined, !view.joined),
-            (Doubt::Stalled, has(ProblemKind::Stalled)),
+        let reasons = [
+            (Distrust::NotJoined, !view.joined),
+            (Distrust::Stalled, has(ProblemKind::Stalled)),
             // Hearing no peer is normal for the only live member.
-            (Doubt::Isolated, has(ProblemKind::Isolated) && view.live > 1),
-            (Doubt::NotReached, has(ProblemKind::NotReached)),
+            (Distrust::Isolated, has(ProblemKind::Isolated) && view.live > 1),
+            (Distrust::NotReached, has(ProblemKind::NotReached)),
         ];
-        doubts.into_iter().filter_map(|(doubt, applies)| applies.then_some(doubt))
+        reasons.into_iter().filter_map(|(distrust, applies)| applies.then_some(distrust))
     }
 
     pub(crate) fn title(self) -> &'static str {
         match self {
-            Doubt::NotJoined => "NOT JOINED",
-            Doubt::Stalled => "STALLED",
-            Doubt::Isolated => "ISOLATED",
-            Doubt::NotReached => "NOT REACHED",
+            Distrust::NotJoined => "NOT JOINED",
+            Distrust::Stalled => "STALLED",
+            Distrust::Isolated => "ISOLATED",
+            Distrust::NotReached => "NOT REACHED",
         }
     }
 
     pub(crate) fn sentence(self, view: &View) -> String {
         let what = match self {
-            Doubt::NotJoined => "is not part of",
-            Doubt::Stalled => "does not keep up with",
-            Doubt::Isolated => "has no contact with any other member of",
-            Doubt::NotReached => "is reached by no member of",
+            Distrust::NotJoined => "is not part of",
+            Distrust::Stalled => "does not keep up with",
+            Distrust::Isolated => "has no contact with any other member of",
+            Distrust::NotReached => "is reached by no member of",
         };
         format!("{} {what} the cluster {}", view.node, escape_controls(&view.cluster))
     }
@@ -62,7 +62,7 @@ impl Doubt {
 
 /// Whether a node's view of its cluster can be trusted.
 pub(crate) fn is_sure(view: &View) -> bool {
-    Doubt::of(view).is_none()
+    Distrust::of(view).is_none()
 }
 
 /// The problem that reports a likely partition, if the node has it.
@@ -73,7 +73,7 @@ pub(crate) fn partition(view: &View) -> Option<&Problem> {
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
 /// marks them only after a detection time.
 pub(crate) fn is_unreachable(member: &MemberView, view: &View) -> bool {
-    let is_isolated = || Doubt::all(view).any(|doubt| doubt == Doubt::Isolated);
+    let is_isolated = || Distrust::all(view).any(|distrust| distrust == Distrust::Isolated);
     member.status == "alive" && (member.unreachable || (member.name != view.node && is_isolated()))
 }
 
@@ -120,8 +120,8 @@ pub(crate) struct Verdict {
 
 impl Verdict {
     pub(crate) fn of(view: &View) -> Verdict {
-        if let Some(doubt) = Doubt::of(view) {
-            return Verdict { tone: State::Down, text: doubt.sentence(view), next: None };
+        if let Some(distrust) = Distrust::of(view) {
+            return Verdict { tone: State::Down, text: distrust.sentence(view), next: None };
         }
         match Counts::of(view) {
             Counts { all, unreachable: 0, suspect: 0, down: 0, .. } => Verdict::all_up(view, all),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doubt_reads_the_same_in_the_verdict_and_on_the_terminal() {
+    fn distrust_reads_the_same_in_the_verdict_and_on_the_terminal() {
         for (view, title, what) in [
             (View { joined: false, ..well() }, "NOT JOINED", "is not part of"),
             (troubled("stalled"), "STALLED", "does not keep up with"),

@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::runner::log::Condition;
 use crate::show::format::plural;
 
-/// Time between attempts while the agent is absent or in doubt, or members are held. These may end without an event.
+/// Time between attempts while the agent is absent or untrusted, or members are held. These may end without an event.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The view is read this often even without events.

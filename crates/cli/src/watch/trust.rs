@@ -8,7 +8,7 @@ use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
 use crate::show::state::State;
-use crate::show::verdict::Doubt;
+use crate::show::verdict::Distrust;
 
 /// How long the cluster may take to find an agent that has restarted without seeds. Such an agent counts as joined at
 /// once, although it is still alone.
@@ -53,13 +53,13 @@ impl Trust {
             view.problems.iter().any(|problem| problem.is(ProblemKind::BackingOff));
         // The members and the problems of a view are not read at the same instant, so both are checked.
         let reaches_none = !peers.is_empty() && peers.iter().all(|peer| peer.unreachable);
-        let doubt = Doubt::all(view)
-            .chain((!is_member).then_some(Doubt::NotJoined))
-            .chain(reaches_none.then_some(Doubt::Isolated))
-            .filter(|doubt| !(self.accepts_isolation && *doubt == Doubt::Isolated))
-            .find(|doubt| !(waits_to_rejoin && *doubt == Doubt::NotJoined));
-        if let Some(doubt) = doubt {
-            return Err(format!("{}; run `headcount doctor`", doubt.sentence(view)));
+        let distrust = Distrust::all(view)
+            .chain((!is_member).then_some(Distrust::NotJoined))
+            .chain(reaches_none.then_some(Distrust::Isolated))
+            .filter(|distrust| !(self.accepts_isolation && *distrust == Distrust::Isolated))
+            .find(|distrust| !(waits_to_rejoin && *distrust == Distrust::NotJoined));
+        if let Some(distrust) = distrust {
+            return Err(format!("{}; run `headcount doctor`", distrust.sentence(view)));
         }
 
         let is_listed =

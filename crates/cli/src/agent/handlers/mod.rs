@@ -33,7 +33,7 @@ use crate::agent::leases::Leases;
 use crate::agent::serving::ServingControl;
 use crate::agent::sessions::{self, Sessions};
 use crate::api::LEAVE_DEADLINE;
-use crate::show::verdict::Doubt;
+use crate::show::verdict::Distrust;
 use document::Routes;
 use error::{BODY_BYTES, Refusal};
 use feed::Feed;
@@ -104,7 +104,7 @@ impl App {
     pub(crate) async fn fresh_view(&self, failed_within: Duration) -> View {
         for wait_ms in CATCH_UP_MS {
             let view = View::recent(&self.node, failed_within);
-            if Doubt::of(&view) != Some(Doubt::Stalled) {
+            if Distrust::of(&view) != Some(Distrust::Stalled) {
                 return view;
             }
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;

@@ -21,7 +21,7 @@ use crate::agent::handlers::error::Refusal;
 use crate::api::messaging::{self, CallEvent, Payload};
 use crate::filter::Filter;
 use crate::show::state::State as MemberState;
-use crate::show::verdict::Doubt;
+use crate::show::verdict::Distrust;
 
 /// Calls a service of the selected members. Their results arrive as server-sent events. Only on the Unix socket
 #[utoipa::path(
@@ -64,7 +64,7 @@ pub(super) async fn call(
     let permit = app.messaging.admit()?;
     let cluster = app.fresh_view(Duration::MAX).await;
     let warning =
-        Doubt::of(&cluster).map(|it| format!("{}: {}", it.title(), it.sentence(&cluster)));
+        Distrust::of(&cluster).map(|it| format!("{}: {}", it.title(), it.sentence(&cluster)));
     let (mut selected, mut down, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
     for view in cluster.members {
         let state = MemberState::of(&view);

@@ -129,6 +129,14 @@ groups:
           summary: "{{ $labels.instance }} has no contact with any other member"
           description: "Its network is down, or a firewall drops its gossip port."
 
+      - alert: HeadcountAgentAlone
+        expr: headcount_doubt{reason="alone"} == 1 unless ignoring (reason) headcount_isolated == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no contact with the peers that it expects, and owns no key"
+          description: "`headcount doctor` there names the peers, and the command to run if they are dead."
+
       - alert: HeadcountHostStrained
         expr: headcount_warning >= 0.5
         for: 5m

@@ -89,6 +89,8 @@ tests:
       - {series: 'headcount_healthy{job="headcount", instance="b"}', values: '0x60'}
       - {series: 'headcount_ready{job="headcount", instance="b"}', values: '0x60'}
       - {series: 'headcount_isolated{job="headcount", instance="b"}', values: '1x60'}
+      - {series: 'headcount_doubt{job="headcount", instance="b", reason="alone"}', values: '1x60'}
+      - {series: 'headcount_doubt{job="headcount", instance="d", reason="alone"}', values: '1x60'}
       - {series: 'headcount_warning{job="headcount", instance="b"}', values: '0.5x60'}
       - {series: 'headcount_peers_heard{job="headcount", instance="a"}', values: '2x60'}
       - {series: 'headcount_peers_agreeing{job="headcount", instance="a"}', values: '1x60'}
@@ -103,6 +105,7 @@ tests:
           - {labels: '{alertname="HeadcountAgentStalled"}', value: 1}
           - {labels: '{alertname="HeadcountAgentNotReady"}', value: 1}
           - {labels: '{alertname="HeadcountAgentIsolated"}', value: 1}
+          - {labels: '{alertname="HeadcountAgentAlone"}', value: 1}
           - {labels: '{alertname="HeadcountHostStrained"}', value: 1}
           - {labels: '{alertname="HeadcountViewsDiffer"}', value: 1}
           - {labels: '{alertname="HeadcountMisconfigured"}', value: 1}

@@ -1,7 +1,7 @@
 //! Where a command gets a view from: an agent, or any node.
 
 use futures_util::future::BoxFuture;
-use headcount::inspector::add_partition;
+use headcount::inspector::{DoubtView, add_partition};
 use headcount::member::Ban;
 use headcount::view::{MemberView, RemoteDocument, View};
 
@@ -78,11 +78,16 @@ impl Source {
         }
     }
 
-    /// The view and the health, with the same problems.
-    pub(crate) async fn view_and_health(&self) -> Result<(View, AgentHealth), Failure> {
-        let (view, mut health) = match self {
+    /// The view and the health, with the same problems, and the node's doubt.
+    pub(crate) async fn view_and_health(
+        &self,
+    ) -> Result<(View, AgentHealth, Option<DoubtView>), Failure> {
+        let (view, mut health, doubt) = match self {
             // The view comes first, so that the level covers every failure that the view lists.
-            Source::Agent(agent) => (self.view().await?, agent.get("/v1/health").await?),
+            Source::Agent(agent) => {
+                let found = self.view_with_vitals().await?;
+                (found.view, agent.get("/v1/health").await?, found.doubt)
+            }
             Source::Node(node) => {
                 let found = node.inspect().await?;
                 let cluster = found.health.unwrap_or_else(|| health_of_table(&found.view));
@@ -95,11 +100,12 @@ impl Source {
                         notes: Vec::new(),
                         remembered_peers: Vec::new(),
                     },
+                    found.doubt,
                 )
             }
         };
         health.cluster.problems.clone_from(&view.problems);
-        Ok((view, health))
+        Ok((view, health, doubt))
     }
 
     /// The agent's notes on its configuration. They are no problems, so a failed request counts as none.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headcount::health::HealthLevel;
+use headcount::inspector::DoubtView;
 use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 use headcount::{Problem, ProblemKind};
 
@@ -14,7 +15,7 @@ use crate::output;
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::state::{State, replaced_count, sentence};
-use crate::show::summary::{agreement, distrust, with_remedy};
+use crate::show::summary::{self, agreement, distrust, with_remedy};
 use crate::show::terminal::{Colour, Terminal};
 use crate::show::verdict::{Counts, Verdict, is_sure};
 
@@ -45,16 +46,28 @@ pub(crate) struct Args {
 /// Prints the health of the cluster.
 ///
 /// # Errors
-/// The source does not answer, or the cluster is not healthy.
+/// The source does not answer, has been alone since its start, or the cluster is not healthy.
 pub(crate) async fn health(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let (mut view, health) = source.view_and_health().await?;
+    let (mut view, health, doubt) = source.view_and_health().await?;
+    let looks_healthy =
+        is_sure(&view) && health.cluster.joined && health.cluster.level == "HEALTHY";
+    let has_met_none = is_alone_since_start(&view, doubt.as_ref());
+
     if args.json {
         output::json(&health)?;
     } else {
         let terminal = Terminal::now();
         source.suggest_in(&mut view);
-        output::line(&text(&health.cluster, health.period_s, &view, &source.flags(), &terminal))?;
+        let doubt = summary::doubt(doubt.as_ref(), &view, &terminal);
+        let lines = if looks_healthy && has_met_none {
+            // The level counts only this node, and would contradict the exit code.
+            [doubt, Some(problems(&view, &terminal))]
+        } else {
+            [Some(text(&health.cluster, health.period_s, &view, &source.flags(), &terminal)), doubt]
+        };
+        lines.iter().flatten().try_for_each(|line| output::line(line))?;
+
         // A warning that has lasted is among the problems.
         let problems = &health.cluster.problems;
         let is_new = |warning: &&String| !problems.iter().any(|it| warning.ends_with(&it.text));
@@ -62,9 +75,13 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
             output::line(&terminal.wrap(&source.suggest(warning), 2))?;
         }
     }
-    let health = health.cluster;
-    let is_healthy = is_sure(&view) && health.joined && health.level == "HEALTHY";
-    if is_healthy { Ok(()) } else { Err(Failure::Reported) }
+    if looks_healthy && !has_met_none { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// The problem does not suffice: it remains without a doubt if the saved peers refuse connections.
+fn is_alone_since_start(view: &View, doubt: Option<&DoubtView>) -> bool {
+    doubt.is_some_and(|doubt| doubt.reason == "alone")
+        && view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
 }
 
 /// Prints what is wrong at a node and in its cluster, and what to do.

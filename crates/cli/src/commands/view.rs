@@ -3,19 +3,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use headcount::inspector::DoubtView;
 use headcount::view::{CensusView, View};
 use hyper::Method;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::api::versions::Versions;
+use crate::api::vitals::ViewWithVitals;
 use crate::client::source::{Source, SourceArgs, complete_problems};
 use crate::client::survey::{Answer, Survey};
 use crate::commands::versions::{self, Comparison, VectorCensus};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{list_some, plural};
-use crate::show::summary::{agreement, heading_with};
+use crate::show::summary::{self, agreement, heading_with};
 use crate::show::terminal::Terminal;
 use crate::show::verdict::{is_sure, partition};
 use crate::show::views::Views;
@@ -57,6 +59,8 @@ struct Document<'a> {
     #[serde(flatten)]
     view: &'a View,
     #[serde(skip_serializing_if = "Option::is_none")]
+    doubt: Option<DoubtView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     views: Option<&'a Views>,
     #[serde(skip_serializing_if = "Option::is_none")]
     down_members: Option<&'a DownMembers>,
@@ -91,7 +95,8 @@ struct Answers {
 /// The source does not answer, it is not part of its cluster, or a census found other views or silent members.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let mut view = if args.census { with_census(&source).await? } else { source.view().await? };
+    let ViewWithVitals { mut view, doubt, .. } =
+        if args.census { with_census(&source).await? } else { source.view_with_vitals().await? };
     let versions = if args.versions { own_versions(&source, &view).await? } else { None };
     let (mut answers, mut vectors) = (None, None);
     if args.census {
@@ -105,12 +110,13 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if args.json {
         let (views, down_members) =
             (answers.map(|it| &it.views), answers.and_then(|it| it.down.as_ref()));
-        output::json(&Document { view: &view, views, down_members, versions, vectors })?;
+        output::json(&Document { view: &view, doubt, views, down_members, versions, vectors })?;
     } else {
         let terminal = Terminal::now();
         let verdict = if args.census { String::new() } else { verdict(&source, &view).await };
         source.suggest_in(&mut view);
         let heading = heading_with(&view, &verdict, &terminal);
+        let doubt = summary::doubt(doubt.as_ref(), &view, &terminal);
         let id = format!("view {} of {}", view.view_id, view.node);
         let id = view.joined.then(|| terminal.wrap(&id, 2));
         let table = answers.map(|answers| format!("\n{}", answers.text(&terminal)));
@@ -120,7 +126,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         });
         let next = next_step(&view, answers).map(|next| terminal.wrap(&format!("next: {next}"), 6));
         let lines: Vec<String> =
-            [Some(heading), id, table, versions, next].into_iter().flatten().collect();
+            [Some(heading), doubt, id, table, versions, next].into_iter().flatten().collect();
         output::line(&lines.join("\n"))?;
     }
     let is_wrong = answers.is_some_and(|it| it.census.differ > 0 || it.views.evidence().silent);
@@ -151,14 +157,15 @@ async fn own_versions(source: &Source, view: &View) -> Result<Option<Versions>, 
 }
 
 /// The view, with an agent's own census. That one uses datagrams, so it also counts members that TCP does not reach.
-async fn with_census(source: &Source) -> Result<View, Failure> {
+async fn with_census(source: &Source) -> Result<ViewWithVitals, Failure> {
     match source {
         Source::Agent(agent) => {
-            let mut view = agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await?;
-            complete_problems(agent, &mut view).await;
-            Ok(view)
+            let mut found: ViewWithVitals =
+                agent.ask(Method::GET, "/v1/view?census=true", CENSUS_DEADLINE).await?;
+            complete_problems(agent, &mut found.view).await;
+            Ok(found)
         }
-        Source::Node(_) => source.view().await,
+        Source::Node(_) => source.view_with_vitals().await,
     }
 }
 
@@ -166,7 +173,8 @@ async fn with_census(source: &Source) -> Result<View, Failure> {
 async fn verdict(source: &Source, view: &View) -> String {
     if view.agree < view.of
         && matches!(source, Source::Agent(_))
-        && let Ok(View { census: Some(census), .. }) = with_census(source).await
+        && let Ok(found) = with_census(source).await
+        && let Some(census) = found.view.census
         && census.silent == 0
     {
         let agree = census.agree.saturating_sub(1);

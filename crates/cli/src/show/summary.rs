@@ -1,6 +1,7 @@
 //! What every screen about a cluster says: its members by state, whether the peers agree, whether this node is part of
 //! it, and what to do next.
 
+use headcount::inspector::DoubtView;
 use headcount::text::escape_controls;
 use headcount::view::{MemberView, View};
 use headcount::{Problem, ProblemKind};
@@ -126,6 +127,20 @@ pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
         lines.push(with_remedy(state, Some(remedy), terminal));
     }
     Some(lines.join("\n"))
+}
+
+/// The node's own doubt in a line. `None` without a doubt, or if the heading is `NOT JOINED`, which says the same.
+pub(crate) fn doubt(doubt: Option<&DoubtView>, view: &View, terminal: &Terminal) -> Option<String> {
+    let doubt = doubt.filter(|_| view.joined)?;
+    let title = terminal.paint(&escape_controls(&doubt.reason).to_uppercase(), Some(Colour::Red));
+    let why = match doubt.silent_peers {
+        0 => "may not know its cluster".to_owned(),
+        count => format!("expects {} but has no contact", plural(count as u64, "peer")),
+    };
+    Some(
+        terminal
+            .wrap(&format!("{title}  {} {why}, so it is in doubt and owns no key", view.node), 2),
+    )
 }
 
 /// Whether a problem is about the node that reports it, or about its seeds, and not about another member.

@@ -6,20 +6,59 @@ use std::time::Duration;
 
 use headcount_tests::{Agent, eventually, exchange, headcount, signal_all};
 use serde_json::json;
+use tempfile::TempDir;
 
-/// Waits until the view, the header and `--node` all give this reason.
+/// Waits until the view, the header, the metric and the commands all give this reason.
 fn await_doubt(agent: &Agent, reason: Option<&str>) {
     eventually(&format!("the doubt is {reason:?}"), || {
         let has_header = |path: &&str| {
             let (_, head, _) = exchange(&agent.http, "localhost", "GET", path, "", "");
             head.lines().find_map(|line| line.strip_prefix("headcount-doubt: ")) == reason
         };
+        let (_, _, metrics) = exchange(&agent.http, "localhost", "GET", "/metrics", "", "");
+        let has_series = |it: &&str| {
+            let value = u8::from(reason == Some(it));
+            metrics.contains(&format!("headcount_doubt{{reason=\"{it}\"}} {value}"))
+        };
+        let is_shown = |command: &&str| {
+            sources(agent).into_iter().all(|[flag, address]| {
+                let json = headcount(&[command, "--json", flag, address]).json();
+                let text = headcount(&[command, flag, address]).stdout;
+                json["doubt"]["reason"].as_str() == reason
+                    && text.contains("ALONE") == (reason == Some("alone"))
+            })
+        };
         agent.get("/v1/view")["doubt"]["reason"].as_str() == reason
             && ["/v1/members", "/v1/state/absent"].iter().all(has_header)
-            && headcount(&["members", "--json", "--node", &agent.gossip]).json()["doubt"]["reason"]
-                .as_str()
-                == reason
+            && ["excluded", "joining", "alone"].iter().all(has_series)
+            && ["members", "view"].iter().all(is_shown)
     });
+}
+
+fn sources(agent: &Agent) -> [[&str; 2]; 2] {
+    [["--agent", &agent.http], ["--node", &agent.gossip]]
+}
+
+/// The exit code of a command, which must be the same with `--node`.
+fn exit_code(agent: &Agent, command: &str) -> Option<i32> {
+    let codes = sources(agent).map(|[flag, address]| headcount(&[command, flag, address]).code);
+    assert_eq!(codes[0], codes[1], "{command}");
+    codes[0]
+}
+
+/// The agent a, which knows the frozen agent b only from its state file.
+fn restarted_alone() -> (Agent, Agent, TempDir) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let state = folder.path().join("state").display().to_string();
+    let mut a = Agent::start("a", &["--state", &state]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("b has joined", || a.members().len() == 2 && b.members().len() == 2);
+    a.signal("TERM");
+    a.wait();
+    b.signal("STOP");
+    let a = Agent::start("a", &["--state", &state]);
+    await_doubt(&a, Some("alone"));
+    (a, b, folder)
 }
 
 /// An agent whose seed never answers.
@@ -30,7 +69,7 @@ fn joining(name: &str, flags: &[&str]) -> (Agent, TcpListener) {
 }
 
 #[test]
-fn the_view_and_a_header_name_the_doubt() {
+fn the_view_a_header_a_metric_and_commands_name_the_doubt() {
     let a = Agent::start("a", &[]);
     await_doubt(&a, None);
     await_doubt(&joining("late", &[]).0, Some("joining"));
@@ -47,6 +86,20 @@ fn the_view_and_a_header_name_the_doubt() {
         Some(0)
     );
     await_doubt(&peers[0], Some("excluded"));
+}
+
+#[test]
+fn health_fails_while_a_restarted_agent_expects_peers_and_has_met_none() {
+    let (a, b, _folder) = restarted_alone();
+    for (command, code) in [("health", 1), ("doctor", 1), ("members", 0), ("view", 0)] {
+        assert_eq!(exit_code(&a, command), Some(code), "{command}");
+    }
+    let text = headcount(&["health", "--agent", &a.http]).stdout;
+    assert!(text.starts_with("ALONE") && !text.contains("HEALTHY"), "{text}");
+
+    b.kill();
+    await_doubt(&a, None);
+    assert_eq!((exit_code(&a, "health"), exit_code(&a, "doctor")), (Some(0), Some(1)));
 }
 
 #[test]

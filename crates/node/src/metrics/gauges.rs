@@ -9,6 +9,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::gauge::ConstGauge;
 
 use super::{describe, family};
+use crate::doubt::Doubt;
 use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
@@ -19,6 +20,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::R
     view(encoder, &node.listing())?;
     health(encoder, node)?;
     condition(encoder, &node.condition())?;
+    doubt(encoder, node.doubt())?;
     problems(encoder, &node.problems())?;
     quorum(encoder, &node.quorum())?;
     buffers(encoder, node)
@@ -109,6 +111,14 @@ fn condition(encoder: &mut DescriptorEncoder<'_>, condition: &Condition) -> fmt:
     gauge(encoder, "period_seconds", help, condition.period.as_secs_f64())?;
     let help = "Seconds since the protocol task last ran";
     gauge(encoder, "last_tick_age_seconds", help, condition.last_tick.as_secs_f64())
+}
+
+fn doubt(encoder: &mut DescriptorEncoder<'_>, doubt: Option<Doubt>) -> fmt::Result {
+    let help = "1 while this node may not know its cluster and owns no key, by reason";
+    let reasons = [Doubt::Excluded, Doubt::Joining, Doubt::Alone { silent_peers: 0 }];
+    let current = doubt.map(Doubt::as_str);
+    let values = reasons.map(Doubt::as_str).map(|it| (it, usize::from(current == Some(it))));
+    family(encoder, "doubt", help, "reason", ConstGauge::new, values)
 }
 
 fn quorum(encoder: &mut DescriptorEncoder<'_>, quorum: &Quorum) -> fmt::Result {

@@ -87,7 +87,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 
 fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Terminal) -> String {
     source.suggest_in(&mut found.view);
-    let ViewWithVitals { view, vitals, .. } = &*found;
+    let ViewWithVitals { view, vitals, doubt, .. } = &*found;
     let selection = match (args.filter.is_empty(), args.all) {
         (true, false) => Selection::Troubled,
         (true, true) => Selection::All,
@@ -95,18 +95,25 @@ fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Ter
     };
     let heading = summary::heading(view, terminal);
     let members = table::members(view, vitals, &selection, args.wide, terminal);
-    let next = Verdict::of(view).next.filter(|_| args.filter.is_empty());
+    let doubt = summary::doubt(doubt.as_ref(), view, terminal);
+    let next = match doubt {
+        Some(_) if is_sure(view) => Some("headcount doctor".to_owned()),
+        _ => Verdict::of(view).next,
+    };
     let next = next
+        .filter(|_| args.filter.is_empty())
         .map(|next| terminal.reflow(&format!("next: {}", with_flags(&next, &source.flags())), 2));
-    [Some(heading), members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
+    [Some(heading), doubt, members, next].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
 /// The heading and all members. The table is the wide one if there are tags to show.
 pub(crate) fn overview(found: &ViewWithVitals, terminal: &Terminal) -> String {
-    let ViewWithVitals { view, vitals, .. } = found;
+    let ViewWithVitals { view, vitals, doubt, .. } = found;
     let wide = view.members.iter().any(|member| !member.tags.is_empty());
     let table = table::members(view, vitals, &Selection::All, wide, terminal);
-    [summary::heading(view, terminal)].into_iter().chain(table).collect::<Vec<_>>().join("\n")
+    let heading = summary::heading(view, terminal);
+    let doubt = summary::doubt(doubt.as_ref(), view, terminal);
+    [Some(heading), doubt, table].into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
 /// Redraws the table on a terminal. Elsewhere, prints one table after the other.

@@ -7,6 +7,8 @@ use headcount::inspector::{DoubtView, VitalsView};
 use headcount::view::View;
 use serde::{Deserialize, Serialize};
 
+use super::absent::AbsentPeers;
+
 /// A view with the vitals of its members, and its node's doubt. It extends [`View`], a public type that cannot gain
 /// fields.
 #[derive(Debug, Serialize, Deserialize)]
@@ -19,6 +21,9 @@ pub(crate) struct ViewWithVitals {
     /// Older nodes send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) doubt: Option<DoubtView>,
+    /// Only agents send them, from release 0.1.10.
+    #[serde(default, skip_serializing_if = "AbsentPeers::is_empty")]
+    pub(crate) absent_peers: AbsentPeers,
 }
 
 /// The vitals that a node knows, by the names of the members.
@@ -32,7 +37,12 @@ impl ViewWithVitals {
 
     /// Adds the vitals that `node` knows to its view.
     pub(crate) fn new(view: View, node: &Node) -> ViewWithVitals {
-        ViewWithVitals { view, vitals: Vitals(VitalsView::all(node)), doubt: DoubtView::of(node) }
+        ViewWithVitals {
+            view,
+            vitals: Vitals(VitalsView::all(node)),
+            doubt: DoubtView::of(node),
+            absent_peers: AbsentPeers::of(node),
+        }
     }
 }
 

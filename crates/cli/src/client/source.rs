@@ -5,6 +5,7 @@ use headcount::inspector::{DoubtView, add_partition};
 use headcount::member::Ban;
 use headcount::view::{MemberView, RemoteDocument, View};
 
+use crate::api::absent::AbsentPeers;
 use crate::api::change::BanView;
 use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
@@ -65,7 +66,8 @@ impl Source {
             Source::Agent(agent) => {
                 let mut found: ViewWithVitals = agent.get("/v1/view").await?;
                 complete_problems(agent, &mut found.view).await;
-                Ok(found)
+                // Commands print the same with `--node`, which cannot tell the absent peers.
+                Ok(ViewWithVitals { absent_peers: AbsentPeers::default(), ..found })
             }
             Source::Node(node) => {
                 let found = node.inspect().await?;
@@ -73,6 +75,7 @@ impl Source {
                     view: found.view,
                     vitals: Vitals(found.vitals),
                     doubt: found.doubt,
+                    absent_peers: AbsentPeers::default(),
                 })
             }
         }

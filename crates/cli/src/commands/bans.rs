@@ -9,9 +9,11 @@ use headcount::view::{ReportView, View};
 use headcount_wire::MAX_BANS;
 use hyper::Method;
 
+use crate::api::absent::Absence;
 use crate::api::change::{BanView, Evict, Forget, Unban};
 use crate::api::error::Code;
 use crate::api::health::AgentHealth;
+use crate::api::vitals::ViewWithVitals;
 use crate::client::{Agent, DEADLINE};
 use crate::commands::confirm::Consent;
 use crate::failure::Failure;
@@ -68,7 +70,7 @@ pub(crate) struct ForgetArgs {
     #[arg(value_parser = input::name, required_unless_present = "all_down")]
     name: Option<String>,
 
-    /// Forgets every member that is down
+    /// Forgets every member that is down, and every expected peer that the agent has seen fail
     #[arg(long, conflicts_with = "name")]
     all_down: bool,
 }
@@ -154,8 +156,11 @@ pub(crate) async fn bans(args: BansArgs) -> Result<(), Failure> {
 /// No agent answers, or the member is alive or unknown.
 pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     let ForgetArgs { agent, consent, name, all_down: _ } = args;
-    let Some(name) = name else { return forget_all_down(&agent, &consent).await };
-    let view: View = agent.get("/v1/view").await?;
+    let Some(name) = name else {
+        forget_all_down(&agent, &consent).await?;
+        return suggest_remaining(&agent).await;
+    };
+    let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
     if is_live(&view, &name) {
         let problem = "is up; `headcount evict` removes live members";
         return Err(Failure::input(format!("member {name}"), problem));
@@ -165,7 +170,9 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     let is_missing = view.problems.iter().any(|problem| {
         problem.about.as_ref() == Some(&name) || problem.is(ProblemKind::MoreMembers)
     });
-    if !is_member && !is_missing && !is_remembered(&agent, &name).await? {
+    let reasons = [Absence::Silent, Absence::Saved, Absence::Refused, Absence::Dead];
+    let is_absent = absent_peers.names(&reasons).any(|peer| *peer == name);
+    if !is_member && !is_missing && !is_absent && !is_remembered(&agent, &name).await? {
         let problem =
             format!("is unknown; `headcount doctor{}` lists missing members", agent.flags());
         return Err(Failure::input(format!("member {name}"), problem));
@@ -228,11 +235,21 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
     }
 }
 
-/// The names of the members that are down.
+/// The names of the members that are down. An agent that is alone expects them even after their records have expired.
 async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
-    let view: View = agent.get("/v1/view").await?;
-    let down = view.members.into_iter().filter(|member| State::of(member) == State::Down);
-    Ok(down.map(|member| member.name).collect())
+    let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
+    let down = view.members.iter().filter(|member| State::of(member) == State::Down);
+    let silent = absent_peers.names(&[Absence::Silent]).filter(|name| !is_live(&view, name));
+    Ok(down.map(|member| &member.name).chain(silent).cloned().collect())
+}
+
+/// A peer from the state file may run behind a partition or a firewall, so the operator must name it.
+async fn suggest_remaining(agent: &Agent) -> Result<(), Failure> {
+    let ViewWithVitals { absent_peers, .. } = agent.get("/v1/view").await?;
+    absent_peers.names(&[Absence::Saved, Absence::Refused]).try_for_each(|name| {
+        let (flags, word) = (agent.flags(), shell_operand(name));
+        say(&format!("{name} is a former peer, and may still run; if it is gone, run `headcount forget{flags} {word}`"))
+    })
 }
 
 /// Returns the names that are forgotten. An agent of release 0.1.3 or older bans as many as it has room for.

@@ -103,6 +103,37 @@ fn health_fails_while_a_restarted_agent_expects_peers_and_has_met_none() {
 }
 
 #[test]
+fn a_peer_that_is_known_only_from_the_state_file_is_forgotten_only_by_name() {
+    let (a, _b, _folder) = restarted_alone();
+    let all = headcount(&["forget", "--all-down", "--yes", "--agent", &a.http]);
+    assert_eq!(all.code, Some(0));
+    let command = format!("`headcount forget --agent {} b`", a.http);
+    assert!(all.stdout.contains(&command), "{}", all.stdout);
+    assert_eq!(a.get("/v1/view")["absent_peers"], json!({"b": "saved"}));
+
+    assert_eq!(headcount(&["forget", "b", "--yes", "--agent", &a.http]).code, Some(0));
+    await_doubt(&a, None);
+}
+
+#[test]
+fn forgetting_all_that_are_down_covers_an_expected_peer_whose_record_has_expired() {
+    let a = Agent::start("a", &["--missing-ttl", "5s", "--tombstone-ttl", "5s"]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    a.put_session("job", &json!({"ttl": "10m"}));
+    eventually("all have joined", || a.members().len() == 3 && b.members().len() == 3);
+    b.signal("STOP");
+    eventually("b is not listed", || a.members().len() == 2);
+    await_doubt(&a, Some("alone"));
+    eventually("the doubt does not change the exit code", || {
+        headcount(&["health", "--agent", &a.http]).code == Some(0)
+    });
+
+    let all = headcount(&["forget", "--all-down", "--yes", "--agent", &a.http]);
+    assert_eq!(all.stdout.trim(), "forgot 1 member");
+    await_doubt(&a, None);
+}
+
+#[test]
 fn requests_that_depend_on_missing_keys_wait_for_the_first_synchronization() {
     let a = Agent::start("a", &[]);
     for path in ["/v1/maps/flags/dark", "/v1/state/shard"] {

@@ -62,7 +62,8 @@ pub(super) fn failed_within(parameter: Option<String>) -> Result<Duration, Refus
 ///
 /// The answer also has `vitals`: `load` and `uptime_s` by the names of the members, where the agent knows them.
 /// If the agent may not know its cluster, `doubt` has the `reason` (`excluded`, `joining` or `alone`), the number of
-/// `silent_peers`, and the `gone_peers` that the agent no longer expects.
+/// `silent_peers`, and the `gone_peers` that the agent no longer expects. With or without a doubt, `absent_peers` may
+/// give the reason for each absent peer by its name: `silent`, `saved`, `refused`, `dead` or `removed`.
 #[utoipa::path(get, path = "/v1/view", params(ViewQuery), responses((status = 200, body = View)))]
 pub(super) async fn view(
     State(app): State<Arc<App>>,

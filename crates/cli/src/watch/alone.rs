@@ -4,7 +4,7 @@
 //! restarted agent knows its silent peers without their tags, or not at all. For up to ten minutes, the watcher then puts
 //! the peers of its last view back into each view. So changes of the agent and its sessions still take effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headcount::inspector::DoubtView;
@@ -96,7 +96,7 @@ impl KeptPeers {
     }
 
     /// Stops keeping these peers and their sessions.
-    pub(super) fn release(&mut self, gone: &[String]) {
+    pub(super) fn release(&mut self, gone: &BTreeSet<String>) {
         self.peers.retain(|name, peer| {
             !gone.contains(name)
                 && peer.tags.get(SESSION_TAG).is_none_or(|agent| !gone.contains(agent))

@@ -9,10 +9,12 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::alone::{self, KeptPeers};
+use super::ended::EndedPeers;
 use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
+use crate::api::absent::Absence;
 use crate::api::change::ParametersView;
 use crate::api::vitals::ViewWithVitals;
 use crate::client::Agent;
@@ -94,7 +96,9 @@ async fn read_views(
         let read = read_view(agent, &selector, &mut views, &needed).await;
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
         let read = read.and_then(|read| {
-            let Reading { view, is_alone, .. } = &read;
+            let Reading { view, is_alone, ended, .. } = &read;
+            trust.release(ended);
+            kept_peers.release(ended.names());
             if *is_alone
                 && has_earlier_file
                 && sender.borrow().is_none()
@@ -105,10 +109,17 @@ async fn read_views(
                     view.node
                 ));
             }
-            trust.check(view, begun).map(|()| read)
+            trust.check(view, begun).inspect_err(|_| {
+                sender.send_if_modified(|latest| {
+                    let rest =
+                        latest.as_ref().and_then(|it| ended.remove_from(&it.selection, view));
+                    rest.is_some_and(|selection| replace(latest, selection, begun))
+                });
+            })?;
+            Ok(read)
         });
         let interval = match read {
-            Ok(Reading { mut view, is_alone, gone_peers, agent_info }) => {
+            Ok(Reading { mut view, is_alone, gone_peers, agent_info, .. }) => {
                 waiting.clear("the agent answers, and its view can be trusted");
                 kept_peers.release(&gone_peers);
                 let kept = kept_peers.apply(&mut view, is_alone, &selector, begun);
@@ -145,7 +156,9 @@ struct Reading {
     view: View,
     /// Never true for a watcher that is meant to report failures.
     is_alone: bool,
-    gone_peers: Vec<String>,
+    /// The peers that the agent has stopped expecting. Failing open may still hold them.
+    gone_peers: BTreeSet<String>,
+    ended: EndedPeers,
     /// Only for a watcher that fails open.
     agent_info: Option<AgentInfo>,
 }
@@ -157,25 +170,32 @@ async fn read_view(
     needed: &BTreeSet<String>,
 ) -> Result<Reading, Failure> {
     let selects_down = selector.filter.has_status() && selector.filter.admits_down();
-    let ViewWithVitals { view, doubt, .. } = match selects_down {
+    let ViewWithVitals { view, doubt, absent_peers, .. } = match selects_down {
         true => agent.get("/v1/view").await?,
         false => views.read(agent, needed).await?,
     };
     let is_alone =
         alone::is_alone(&view, doubt.as_ref()) && !selects_down && !selector.unreachable_as_failed;
-    let gone_peers = doubt.map(|doubt| doubt.gone_peers).unwrap_or_default();
+
+    let ended = EndedPeers::new(&absent_peers, &view, selects_down);
+    let mut gone_peers: BTreeSet<_> = doubt.into_iter().flat_map(|it| it.gone_peers).collect();
     if !selector.fails_open {
-        return Ok(Reading { view, is_alone, gone_peers, agent_info: None });
+        gone_peers.extend(absent_peers.names(&[Absence::Refused]).cloned());
+        return Ok(Reading { view, is_alone, gone_peers, ended, agent_info: None });
     }
+
     let ParametersView { detection_time_s, .. } = agent.get("/v1/parameters").await?;
     let detection_time = Duration::from_millis(u64::from((detection_time_s * 1e3) as u32));
     // Agents of earlier releases report no proofs, so all their failures count as silence.
     let path = format!("/v1/proven-dead?{}", views.query());
-    let proven_dead = agent.get_if_known(&path).await?.unwrap_or_default();
+    let mut proven_dead: Vec<String> = agent.get_if_known(&path).await?.unwrap_or_default();
+    proven_dead
+        .extend(view.members.iter().filter(|it| ended.contains(it)).map(|it| it.name.clone()));
     Ok(Reading {
         view,
         is_alone,
         gone_peers,
+        ended,
         agent_info: Some(AgentInfo { detection_time, proven_dead, is_alone }),
     })
 }

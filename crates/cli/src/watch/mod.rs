@@ -10,6 +10,7 @@
 
 mod alone;
 mod disk;
+mod ended;
 mod fail_open;
 mod file;
 mod filters;

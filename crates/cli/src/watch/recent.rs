@@ -61,7 +61,7 @@ impl RecentViews {
     }
 }
 
-fn find<'a>(view: &'a View, name: &String) -> Option<&'a MemberView> {
+pub(super) fn find<'a>(view: &'a View, name: &String) -> Option<&'a MemberView> {
     view.members.get(view.members.binary_search_by(|member| member.name.cmp(name)).ok()?)
 }
 

@@ -36,6 +36,7 @@ pub(super) struct Member {
 /// Members by name.
 pub(super) type Members = BTreeMap<String, Member>;
 
+#[derive(Clone)]
 pub(super) struct Selection {
     pub(super) view: View,
     pub(super) members: Members,

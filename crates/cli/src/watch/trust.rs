@@ -7,6 +7,7 @@ use headcount::ProblemKind;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
+use super::ended::EndedPeers;
 use crate::show::state::State;
 use crate::show::verdict::Distrust;
 
@@ -87,6 +88,13 @@ impl Trust {
         Ok(())
     }
 
+    /// Stops waiting for these peers, and stops counting them as down.
+    pub(super) fn release(&mut self, ended: &EndedPeers) {
+        self.peers.retain(|peer| !ended.contains(peer));
+        self.down.retain(|member| !ended.contains(member));
+        self.forgotten.retain(|_, (member, _)| !ended.contains(member));
+    }
+
     /// The names of the other live members in the last trusted view.
     pub(super) fn peers(&self) -> impl Iterator<Item = &String> {
         self.peers.iter().map(|peer| &peer.name)
@@ -142,6 +150,21 @@ mod tests {
                 trust.check(&view, Instant::now()).unwrap();
             }
             assert_eq!(trust.forgotten().count(), forgotten);
+        }
+    }
+
+    #[test]
+    fn an_ended_peer_is_neither_awaited_nor_remembered() {
+        let absent = serde_json::from_str(r#"{"n2": "removed"}"#).unwrap();
+        let ended = EndedPeers::new(&absent, &of(1), false);
+        for waited in [Duration::ZERO, REJOIN_TIME] {
+            let (mut trust, start) = (Trust::default(), Instant::now());
+            trust.check(&of(2), start).unwrap();
+            trust.check(&of(1), start).unwrap_err();
+            assert_eq!(trust.check(&of(1), start + waited).is_ok(), waited == REJOIN_TIME);
+            trust.release(&ended);
+            trust.check(&of(1), start + waited).unwrap();
+            assert_eq!(trust.forgotten().count(), 0);
         }
     }
 

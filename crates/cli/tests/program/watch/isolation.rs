@@ -155,3 +155,40 @@ fn a_kept_backend_goes_when_an_operator_forgets_it() {
     assert_eq!(headcount(&["forget", "d", "--yes", "--agent", &a.http]).code, Some(0));
     eventually("only d goes", || listed() == [true, true, false]);
 }
+
+#[test]
+fn an_evicted_backend_goes_while_the_agent_is_isolated() {
+    let folder = Folder::new();
+    let a = folder.agent(&["--tag", "http=:70"]);
+    let peers = backends(&a);
+    let _watcher = folder.watch(&format!("{PROXY} open"), "");
+    let listed = || [":81", ":82"].map(|port| folder.read("open").contains(port));
+    eventually("both are listed", || listed() == [true; 2]);
+    assert!(signal_all("STOP", &peers.each_ref().map(|agent| agent.process.id())));
+    folder.wait_for("watch.log", "has no contact with any other member");
+    assert_eq!(headcount(&["evict", "c", "--yes", "--agent", &a.http]).code, Some(0));
+    eventually("only c goes", || listed() == [true, false]);
+}
+
+#[test]
+fn backends_that_refuse_a_restarted_agent_stay_until_they_are_forgotten() {
+    let folder = Folder::new();
+    let state = folder.path("state").display().to_string();
+    let flags = ["--state", &state, "--tag", "http=:70"];
+    let mut a = folder.agent(&flags);
+    let peers = backends(&a);
+    let _watcher = folder.watch(&format!("{PROXY} open"), "");
+    let listed = || [":81", ":82"].map(|port| folder.read("open").contains(port));
+    eventually("both are listed", || listed() == [true; 2]);
+    a.signal("TERM");
+    a.wait();
+    peers.into_iter().for_each(Agent::kill);
+
+    let a = folder.agent(&flags);
+    let refused = json!({"b": "refused", "c": "refused"});
+    eventually("both refuse", || a.get("/v1/view")["absent_peers"] == refused);
+    for (name, expected) in [("c", [true, false]), ("b", [false; 2])] {
+        assert_eq!(headcount(&["forget", name, "--yes", "--agent", &a.http]).code, Some(0));
+        eventually(&format!("{name} goes"), || listed() == expected);
+    }
+}

@@ -1,0 +1,100 @@
+//! The peers that no rule of a watcher may hold: they have left, or are forgotten, evicted or proven dead.
+
+use std::collections::BTreeSet;
+
+use headcount::view::{MemberView, View};
+
+use super::recent::find;
+use super::selection::Selection;
+use crate::api::SESSION_TAG;
+use crate::api::absent::{Absence, AbsentPeers};
+use crate::show::state::State;
+
+/// Empty for agents up to release 0.1.9.
+pub(super) struct EndedPeers(BTreeSet<String>);
+
+impl EndedPeers {
+    pub(super) fn new(absent: &AbsentPeers, view: &View, selects_down: bool) -> EndedPeers {
+        // Before the join, a proof comes from the state file, and the peer may have returned since.
+        let reasons: &[Absence] = match view.joined && !selects_down {
+            true => &[Absence::Removed, Absence::Dead],
+            false => &[Absence::Removed],
+        };
+        // The members and the absent peers are not read at the same instant.
+        let is_live = |name| find(view, name).is_some_and(|it| State::of(it).is_live());
+        EndedPeers(absent.names(reasons).filter(|name| !is_live(*name)).cloned().collect())
+    }
+
+    pub(super) fn names(&self) -> &BTreeSet<String> {
+        &self.0
+    }
+
+    /// A session ends with its agent.
+    pub(super) fn contains(&self, member: &MemberView) -> bool {
+        self.0.contains(&member.name)
+            || member.tags.get(SESSION_TAG).is_some_and(|agent| self.0.contains(agent))
+    }
+
+    /// The `last` selection without these peers, if it holds any. Only their status is taken from the `untrusted` view.
+    pub(super) fn remove_from(&self, last: &Selection, untrusted: &View) -> Option<Selection> {
+        // `--status left` selects a member because it has ended.
+        let is_held = |it: &MemberView| self.contains(it) && it.status != "left";
+        if !last.members.values().any(|member| is_held(&member.view)) {
+            return None;
+        }
+
+        let mut selection = last.clone();
+        selection.members.retain(|_, member| !is_held(&member.view));
+        let records = last.view.members.iter().filter_map(|member| match is_held(member) {
+            true => find(untrusted, &member.name).filter(|it| !State::of(it).is_live()),
+            false => Some(member),
+        });
+        selection.view.members = records.cloned().collect();
+        Some(selection)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::show::summary::tests::{member, view};
+    use crate::watch::selection::tests::select;
+
+    fn absent() -> AbsentPeers {
+        let reasons = json!({
+            "a": "dead", "b": "removed", "c": "refused", "d": "silent", "e": "saved", "f": "of a later release",
+        });
+        serde_json::from_value(reasons).unwrap()
+    }
+
+    #[test]
+    fn only_a_removal_or_a_current_proof_ends_a_peer() {
+        for (status, joined, selects_down, expected) in [
+            ("failed", true, false, "ab"),
+            ("alive", true, false, "b"),
+            ("failed", false, false, "b"),
+            ("failed", true, true, "b"),
+        ] {
+            let view = View { joined, ..view(vec![member("a", status)]) };
+            let ended = EndedPeers::new(&absent(), &view, selects_down);
+            assert_eq!(String::from_iter(ended.0), expected);
+        }
+    }
+
+    #[test]
+    fn the_last_selection_loses_ended_peers_and_their_sessions() {
+        let mut members = ["a", "b", "c", "job"].map(|name| member(name, "alive"));
+        members[3].tags.insert(SESSION_TAG.to_owned(), "a".to_owned());
+        let last = select(members.to_vec());
+        let untrusted = view(vec![member("a", "failed"), member("b", "left")]);
+        let ended = EndedPeers::new(&absent(), &untrusted, false);
+
+        let next = ended.remove_from(&last, &untrusted).unwrap();
+        let removed = next.difference_from(&last.members).removed;
+        let removed = Vec::from_iter(removed.iter().map(|it| (&*it.view.name, &*it.view.status)));
+        assert_eq!(removed, [("a", "failed"), ("b", "left"), ("job", "forgotten")]);
+        assert!(ended.remove_from(&next, &untrusted).is_none());
+    }
+}

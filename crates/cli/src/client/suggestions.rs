@@ -9,7 +9,7 @@ use crate::show::command::{in_backticks, unquoted, with_flags};
 const READING: [&str; 6] = ["explain", "health", "members", "report", "rtt", "view"];
 
 /// The suggested commands that take only `--agent`.
-const AGENT_ONLY: [&str; 6] = ["forget", "leaders", "resume", "set", "unban", "undrain"];
+const AGENT_ONLY: [&str; 7] = ["evict", "forget", "leaders", "resume", "set", "unban", "undrain"];
 
 /// The flags that select an agent or a node. Each begins with a space.
 #[derive(Clone, Copy, Debug)]

@@ -21,7 +21,7 @@ fn the_doubt_fits_chosen_histories() {
         ("crashes in turn", 5, Vec::from_iter((1..5).map(|host| (Kill(host), 10)))),
         ("crashes together", 6, Vec::from_iter((1..6).map(|host| (Kill(host), 0)))),
         ("hang, then kill", 2, vec![(Freeze(1), 20), (Kill(1), 0)]),
-        ("long stall", 3, vec![(Freeze(0), 6), (Thaw(0), 0)]),
+        ("long stall", 3, vec![(Freeze(0), 16), (Thaw(0), 0)]),
         ("firewall", 6, vec![(rejects(), 0)]),
         ("crash, then firewall", 3, vec![(Kill(2), 3), (rejects(), 0)]),
         ("survivor restarts", 2, vec![(Kill(1), 30), (drops(), 0), (Kill(0), 1), (Start(0), 0)]),

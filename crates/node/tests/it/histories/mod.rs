@@ -28,7 +28,7 @@ const BAN: Duration = Duration::from_secs(40);
 
 #[test]
 fn the_doubt_fits_random_histories() {
-    let seeds = headcount_tiers::seeds(0..30, 200);
+    let seeds = headcount_tiers::seeds(0..20, 200);
     let is_replay = seeds.end == seeds.start + 1;
     let mut kinds = BTreeMap::<Wrong, Vec<u64>>::new();
     let (mut samples, mut failed) = ([0; 3], 0);

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::world::{Host, Knowledge, Link, Pair, World, name};
 use super::wrong::Wrong;
-use super::{DETECTION, PERIOD, SAMPLE, SETTLE};
+use super::{BAN, DETECTION, PERIOD, SAMPLE, SETTLE};
 
 impl World {
     /// Updates the truth, after the present state has lasted for `time`.
@@ -44,19 +44,22 @@ impl World {
         pair.last_connected = is_connected.then(Instant::now).or(pair.last_connected);
         pair.was_cut |= !self.is_open(host, peer);
         pair.was_rejected |= pair.link == Link::Rejects;
+        pair.has_stalled |= self.hosts[host].is_frozen
+            && self.is_awake(peer)
+            && pair.last_connected.is_some_and(|at| at.elapsed() >= DETECTION);
 
         let hears = |it| self.passes(it, host) && (it == peer || self.runs(it));
         let may_get_news = self.runs(host) && self.peers(host).any(hears);
         let is_forgotten = self.hosts[host].is_forgotten || self.hosts[peer].is_forgotten;
-        let is_listed = || self.node(host).member(&name(peer)).is_some_and(|it| it.is_live());
         match pair.knowledge {
-            _ if pair.connected >= SETTLE && (!is_forgotten || is_listed()) => {
+            _ if pair.connected >= SETTLE && (!is_forgotten || self.lists(host, peer)) => {
                 pair.knowledge = Knowledge::Runs;
                 pair = Pair {
                     was_cut: false,
                     was_rejected: false,
                     has_met: true,
                     has_left: false,
+                    has_stalled: false,
                     ..pair
                 };
             }
@@ -70,7 +73,7 @@ impl World {
             }
             Knowledge::Unsure if pair.closed >= SETTLE && !pair.was_cut => {
                 pair.knowledge = Knowledge::Ended(Instant::now());
-                pair.has_only_refused = !pair.has_left;
+                pair.has_only_refused = self.hosts[peer].has_crashed || !pair.has_left;
             }
             // The peer may return after its ban.
             Knowledge::Ended(_) if self.runs(peer) && !self.is_banned(peer) => {
@@ -93,10 +96,18 @@ impl World {
         if still_hears && since <= 3 * DETECTION + SAMPLE && last_heard >= started {
             return None;
         }
+
+        let trusts_firewall = !self.setup.has_wills() && !self.hosts[host].sessions.is_empty();
+        let since_ban = self.hosts[host].evicted.and_then(|at| at.elapsed().checked_sub(BAN));
+        let has_just_returned = since_ban.is_some_and(|time| time <= DETECTION + 2 * PERIOD);
         let kind = |peer: usize| match self.pairs[host][peer] {
             pair if pair.knowledge != Knowledge::Runs => None,
             pair if pair.was_rejected && !pair.has_met => Some(Wrong::RestartBehindFirewall),
             pair if pair.last_connected? + PERIOD < last_contact => Some(Wrong::LastOfItsSide),
+            pair if pair.was_rejected && trusts_firewall => {
+                Some(Wrong::SessionsBehindFirewallWithoutWills)
+            }
+            _ if has_just_returned => Some(Wrong::BanEndsBehindCut),
             _ if is_frozen => Some(Wrong::NoDoubtAfterStall),
             pair if pair.was_rejected => Some(Wrong::NoDoubtBehindFirewall),
             _ if self.peers(host).any(is_heard) => Some(Wrong::NoDoubtBehindOneWayCut),
@@ -127,12 +138,27 @@ impl World {
             return None;
         }
 
-        let needs_refusal = self.pairs[host].iter().any(|pair| pair.has_only_refused);
+        let refused = || self.pairs[host].iter().filter(|pair| pair.has_only_refused);
+        let lacks_wills = !self.setup.has_wills();
+        let lists_dead_peer =
+            self.peers(host).any(|peer| !self.runs(peer) && self.lists(host, peer));
         Some(match last_contact < started {
+            // The state file keeps that doubt, and a cut hides the closed port.
+            true if lacks_wills && refused().any(|pair| pair.was_cut) => {
+                Wrong::SurvivorWithoutWills
+            }
             true => Wrong::DoubtOfRestartedSurvivor,
-            false if needs_refusal && !self.setup.has_wills() => Wrong::SurvivorWithoutWills,
+            false if lacks_wills && refused().next().is_some() => Wrong::SurvivorWithoutWills,
+            false if refused().any(|pair| pair.has_stalled) => Wrong::CrashAfterLongStall,
+            false if lists_dead_peer && self.node(host).condition().isolated => {
+                Wrong::DeadPeerStaysLive
+            }
             false => Wrong::DoubtOfSurvivor,
         })
+    }
+
+    fn lists(&self, host: usize, peer: usize) -> bool {
+        self.node(host).member(&name(peer)).is_some_and(|it| it.is_live())
     }
 
     fn steady_peers(&self, host: usize) -> impl Iterator<Item = usize> {

@@ -157,6 +157,7 @@ impl World {
         let was_frozen = std::mem::take(&mut self.hosts[host].is_frozen);
         self.observe(Duration::ZERO);
         self.stop(host).await;
+        self.hosts[host].has_crashed = true;
         std::fs::write(self.file(host), saved).expect("room");
         for pair in &mut self.pairs[host] {
             if matches!(pair.knowledge, Knowledge::Ended(at) if was_frozen || at.elapsed() <= SAVE)
@@ -176,6 +177,7 @@ impl World {
         self.observe(Duration::ZERO);
         for host in hosts {
             self.stop(*host).await;
+            self.hosts[*host].has_crashed = false;
             for peer in self.peers(*host).filter(|peer| !hosts.contains(peer)) {
                 self.pairs[peer][*host].has_left |= self.runs(peer);
             }
@@ -199,7 +201,7 @@ impl World {
         self.hosts[host].started = Some(Instant::now());
         for peer in self.peers(host) {
             let pair = &mut self.pairs[host][peer];
-            *pair = Pair { was_cut: false, has_met: false, ..*pair };
+            *pair = Pair { was_cut: false, has_met: false, has_stalled: false, ..*pair };
             if self.pairs[peer][host].knowledge != Knowledge::Runs {
                 self.pairs[peer][host].knowledge = Knowledge::Unsure;
             }

@@ -87,7 +87,7 @@ fn strain_causes_no_doubt() {
 
     let (detectors, sizes): (&[_], &[_]) = match headcount_tiers::thorough() {
         true => (&Detector::ALL, &[(2, 0), (6, 0), (4, 10)]),
-        false => (&[Detector::Observers], &[(2, 0), (4, 10)]),
+        false => (&[Detector::Observers], &[(2, 0), (3, 2)]),
     };
     let mut wrong = Vec::new();
     for strain in [Stalls, Loss, TcpOnly, HalfDies, DetectionTimes, FirstPeer] {

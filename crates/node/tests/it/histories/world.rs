@@ -47,6 +47,8 @@ pub(super) struct Pair {
     pub(super) has_met: bool,
     /// The peer has left while the host ran, and they have not met since.
     pub(super) has_left: bool,
+    /// The host has stalled until the peer could declare it failed, and they have not met since.
+    pub(super) has_stalled: bool,
     /// Only the closed port has shown the peer's end.
     pub(super) has_only_refused: bool,
 }
@@ -55,6 +57,8 @@ pub(super) struct Pair {
 pub(super) struct Host {
     pub(super) started: Option<Instant>,
     pub(super) is_frozen: bool,
+    /// The last process has ended without a leave.
+    pub(super) has_crashed: bool,
     /// An operator has forgotten or evicted the host, so its peers may have dropped its address.
     pub(super) is_forgotten: bool,
     /// When the host was last evicted.

@@ -21,6 +21,14 @@ pub(super) enum Wrong {
     RestartBehindFirewall,
     /// An isolated node without wills trusts no refusal, because a firewall may have sent it.
     SurvivorWithoutWills,
+    /// An agent that hears its own sessions is not isolated, so without wills it trusts a firewall's refusals.
+    SessionsBehindFirewallWithoutWills,
+    /// A node whose ban has just ended gives its peers a detection time to answer.
+    BanEndsBehindCut,
+    /// An isolated node accuses nobody, and expects each peer that it lists as live.
+    DeadPeerStaysLive,
+    /// A peer takes its will back from a node that it declares failed, so the node cannot verify a later crash.
+    CrashAfterLongStall,
     /// The state file drops a peer that leaves, so a node without seeds waits to be found by that peer.
     FoundsBesidePeerThatLeft,
 }

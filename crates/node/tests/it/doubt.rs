@@ -421,6 +421,16 @@ async fn the_survivor_of_crashes_just_after_the_start_owns_every_key() {
     assert_eq!(wrong, []);
 }
 
+#[tokio::test(start_paused = true)]
+async fn acks_that_come_too_late_for_the_detector_keep_the_contact() {
+    let scene = Scene::after("peers wait leave-c", Detector::Swim).await;
+    scene.cluster.delay(SECOND * 12 / 10, ["a", "b"], ["a", "b"]);
+    for second in 0..60 {
+        assert_eq!(scene.node().doubt(), None, "{second} s");
+        sleep(SECOND).await;
+    }
+}
+
 /// The problems that name the missed peers.
 fn problems_of_doubt(node: &Node) -> Vec<String> {
     let mut problems = node.problems();

@@ -8,6 +8,7 @@
 //! ```
 //! A census pings every member with one nonce and is not listed here.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -147,6 +148,9 @@ struct Pending {
     late: bool,
 }
 
+/// The times of this many expired pings are remembered.
+const EXPIRED_MAX: usize = 64;
+
 /// The pending pings. Usually there are none or a few, so they are kept in lists that are searched
 /// from end to end.
 #[derive(Clone, Debug, Default)]
@@ -156,6 +160,8 @@ pub(crate) struct PendingPings {
     pending: Vec<Pending>,
     /// Sorted.
     due: Vec<(Time, u32)>,
+    /// The nonce and the time of the latest pings whose patience is over.
+    expired: VecDeque<(u32, Time)>,
 }
 
 impl PendingPings {
@@ -224,8 +230,15 @@ impl PendingPings {
                 self.put(nonce, Pending { ping, due, late: true });
                 return Some((nonce, ping));
             }
+            self.expired.truncate(EXPIRED_MAX - 1);
+            self.expired.push_front((nonce, ping.sent));
         }
         None
+    }
+
+    /// When an expired ping was sent. Its ack is of no use to the detector, but shows that this node can send.
+    pub(crate) fn expired_sent_at(&self, nonce: u32) -> Option<Time> {
+        self.expired.iter().find(|(expired, _)| *expired == nonce).map(|(_, sent)| *sent)
     }
 
     /// Whether the detector `observers` waits for an ack of `id` that is not late yet.

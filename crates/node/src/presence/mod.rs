@@ -247,11 +247,8 @@ impl Presence {
     /// The peers for the next write of the state file. A lost peer is kept for `missing_ttl`.
     pub(crate) fn save(&mut self, now: Time, engine: &Engine, members: &Members) -> Vec<SavedPeer> {
         self.review(now, engine);
-        let saved = self.peers.choose(
-            members,
-            engine.table().unix_millis(now),
-            engine.config().missing_ttl,
-        );
+        let now_ms = engine.table().unix_millis(now);
+        let saved = self.peers.choose(members, self.contact, now_ms, engine.config().missing_ttl);
         self.peers.keep(now, &saved, self.contact);
         saved
     }

@@ -115,10 +115,12 @@ impl Peer {
     }
 
     /// The entry of the state file for a peer that is not live.
-    fn to_absent(&self, now_ms: u64) -> Option<SavedPeer> {
+    fn to_absent(&self, contact: Contact, now_ms: u64) -> Option<SavedPeer> {
         let mut saved = self.saved.clone();
         match self.fate {
             Fate::Dropped | Fate::Gone { cause: Cause::Removed, .. } => return None,
+            // A process without any contact may have started behind a firewall.
+            Fate::Gone { cause: Cause::Refused, .. } if contact == Contact::Never => {}
             Fate::Gone { .. } => saved.dead = true,
             Fate::LeftBehind { has_left } => saved.left_together = has_left,
             Fate::Expected | Fate::Lost => saved.dead = false,
@@ -287,10 +289,17 @@ impl Peers {
     }
 
     /// Chooses the peers for the state file: a sample of the live hosts, and then the latest losses, the dead last.
-    pub(super) fn choose(&self, members: &Members, now_ms: u64, ttl: Duration) -> Vec<SavedPeer> {
+    pub(super) fn choose(
+        &self,
+        members: &Members,
+        contact: Contact,
+        now_ms: u64,
+        ttl: Duration,
+    ) -> Vec<SavedPeer> {
         let live = live_hosts(members);
         let live_addresses = BTreeSet::from_iter(live.iter().map(|member| member.address()));
-        let mut absent = Vec::from_iter(self.iter().filter_map(|peer| peer.to_absent(now_ms)));
+        let mut absent =
+            Vec::from_iter(self.iter().filter_map(|peer| peer.to_absent(contact, now_ms)));
         absent.retain(|peer| {
             !live_addresses.contains(&peer.address)
                 && !members.get(&peer.name).is_some_and(Member::is_live)
@@ -368,7 +377,7 @@ mod tests {
             engine.evict(Time::ZERO, Name::new("3").unwrap(), SECOND, String::new()).unwrap();
             let mut peers = lost_at(0..4);
             peers.review(Time::ZERO, &engine, Contact::Never, |_| true);
-            let saved = peers.choose(&engine.snapshot(Time::ZERO), 1_001, SECOND);
+            let saved = peers.choose(&engine.snapshot(Time::ZERO), Contact::Never, 1_001, SECOND);
             assert_eq!(Vec::from_iter(saved.iter().map(|peer| &peer.name)), expected);
         }
     }
@@ -376,7 +385,7 @@ mod tests {
     #[test]
     fn at_most_64_live_peers_and_the_64_latest_lost_ones_are_kept() {
         let members = engine_with_peers(65, Time::ZERO).snapshot(Time::ZERO);
-        let saved = lost_at(1..=100).choose(&members, 100, SECOND);
+        let saved = lost_at(1..=100).choose(&members, Contact::Never, 100, SECOND);
         let (live, lost): (Vec<_>, Vec<_>) =
             saved.iter().map(|it| it.lost_ms).partition(|ms| *ms == 0);
         assert_eq!((live.len(), lost), (33, (37..=100).rev().collect()));
@@ -388,7 +397,7 @@ mod tests {
         let mut peers = lost_at(0..0);
         peers.expect_only(members.others().cloned());
         for (contact, kept) in [(Contact::Never, 65), (Contact::Open { began: Time::ZERO }, 33)] {
-            peers.keep(Time::ZERO, &peers.choose(&members, 1, SECOND), contact);
+            peers.keep(Time::ZERO, &peers.choose(&members, contact, 1, SECOND), contact);
             assert_eq!(peers.iter().count(), kept);
         }
     }

@@ -11,6 +11,9 @@ use headcount_swim::{Detector, Engine, WillId};
 use super::Contact;
 use super::peers::Peers;
 
+/// A new peer gives its will within this many periods.
+const WILL_PERIODS: u32 = 2;
+
 #[derive(Debug)]
 pub(super) struct Refusals {
     /// Fast crash detection is not turned off.
@@ -75,7 +78,7 @@ impl Refusals {
             }
             // A process that crashes just after its start has given no will yet.
             Contact::Ended { began, .. }
-                if uses_wills && engine.host_acked() < began + config.detection_time =>
+                if uses_wills && engine.host_acked() < began + config.period * WILL_PERIODS =>
             {
                 true
             }

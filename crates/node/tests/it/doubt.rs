@@ -82,6 +82,7 @@ impl Scene {
             "cut" => cluster
                 .cut(cluster.nodes().map(Node::name).filter(|name| !PEERS.contains(name)), PEERS),
             "mute" => cluster.cut_one_way(["a"], PEERS),
+            "reject" => cluster.reject(["a", "b", "c"], ["a", "b", "c"]),
             "heal" => cluster.heal(),
             "wait" => sleep(30 * SECOND).await,
             "hours" => sleep(3 * 3_600 * SECOND).await,
@@ -122,6 +123,7 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait kill-a kill-b kill-c start wait", sole),
         ("peers wait cut wait", alone),
         ("peers wait cut hours", alone),
+        ("peers wait kill-a reject start wait heal cut kill-a start wait", alone),
         ("peers wait mute wait", alone),
         ("peers wait freeze-a wait", alone),
         ("peers wait cut freeze-a kill-b kill-c hours thaw-a wait", alone),
@@ -387,7 +389,7 @@ async fn only_a_critical_minority_whose_servers_may_run_does_not_report_none_ser
 async fn a_rejecting_firewall_is_no_crash_with_or_without_fast_crash_detection() {
     for detector in Detector::ALL {
         for (own_will, peer_will, contact_s) in
-            [(true, true, 30), (true, false, 30), (false, true, 30), (false, true, 2)]
+            [(true, true, 30), (true, false, 5), (false, true, 30), (false, true, 2)]
         {
             let mut cluster = Cluster::new(1);
             let node = cluster.add("a", |builder| builder.detector(detector).will(own_will)).await;

@@ -74,6 +74,7 @@ impl World {
             Knowledge::Unsure if pair.closed >= SETTLE && !pair.was_cut => {
                 pair.knowledge = Knowledge::Ended(Instant::now());
                 pair.has_only_refused = self.hosts[peer].has_crashed || !pair.has_left;
+                pair.has_refused_lone_process = self.pairs[host].iter().all(|pair| !pair.has_met);
             }
             // The peer may return after its ban.
             Knowledge::Ended(_) if self.runs(peer) && !self.is_banned(peer) => {
@@ -146,6 +147,12 @@ impl World {
             // The state file keeps that doubt, and a cut hides the closed port.
             true if lacks_wills && refused().any(|pair| pair.was_cut) => {
                 Wrong::SurvivorWithoutWills
+            }
+            true if self.pairs[host]
+                .iter()
+                .any(|pair| pair.has_refused_lone_process && pair.was_cut) =>
+            {
+                Wrong::UnsavedRefusal
             }
             true => Wrong::DoubtOfRestartedSurvivor,
             false if lacks_wills && refused().next().is_some() => Wrong::SurvivorWithoutWills,

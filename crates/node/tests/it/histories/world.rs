@@ -51,6 +51,8 @@ pub(super) struct Pair {
     pub(super) has_stalled: bool,
     /// Only the closed port has shown the peer's end.
     pub(super) has_only_refused: bool,
+    /// The process that saw the closed port had met no peer.
+    pub(super) has_refused_lone_process: bool,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -29,6 +29,8 @@ pub(super) enum Wrong {
     DeadPeerStaysLive,
     /// A peer takes its will back from a node that it declares failed, so the node cannot verify a later crash.
     CrashAfterLongStall,
+    /// A process that has met no peer saves no refusal, because a firewall may have sent it.
+    UnsavedRefusal,
     /// The state file drops a peer that leaves, so a node without seeds waits to be found by that peer.
     FoundsBesidePeerThatLeft,
 }

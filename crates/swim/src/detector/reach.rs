@@ -225,11 +225,29 @@ impl FailureDetector {
         let silent = subjects.filter(|id| self.records.get(*id).is_overdue()).collect();
         let lasting = cx.now - cx.config.period * REPORT_AFTER;
         let bad = self.records.iter().filter_map(|(id, it)| Some((it.bad_link_since?, id)));
-        let report = report(silent, bad.filter(|(since, _)| *since <= lasting).collect());
+        let mut bad = Vec::from_iter(bad.filter(|(since, _)| *since <= lasting));
+        for id in self.silent_reporters(cx) {
+            if bad.iter().all(|(_, listed)| *listed != id) {
+                bad.push((cx.now, id));
+            }
+        }
+
+        let report = report(silent, bad);
         if report != cx.table.own_attributes().unreachable {
             self.reach.next_report = cx.now + cx.config.period * REPORT_EVERY;
             self.conclude(Conclusion::Report(report));
         }
+    }
+
+    /// The silent members that report this node, and that this node reports in turn. Such a member may have no observer
+    /// on this side of the cut. One report is enough, and more would overload a slow link.
+    fn silent_reporters(&self, cx: &Context<'_>) -> Vec<MemberId> {
+        let own_report = &cx.table.own_attributes().unreachable;
+        let is_wanted =
+            |id| own_report.contains(&id) || !(self.reach.is_reported(id) || cx.has_congestion());
+        let mut reporters = Vec::from_iter(self.reach.reporters(cx.table.own_id()));
+        reporters.retain(|id| is_wanted(*id) && self.records.get(*id).is_overdue());
+        reporters
     }
 
     /// The attributes of a member changed, or it is gone: its report may have changed.

@@ -8,13 +8,16 @@ use headcount_state::{MemberId, Reason, Time};
 
 type Group = Vec<usize>;
 
+/// Each is from a group to another.
+type Cuts = Vec<(Group, Group)>;
+
 /// From a node to another.
 type Link = (usize, usize);
 
 const SHAPES: [&str; 6] = ["zones", "one-way", "witness", "hub", "rack", "host"];
 
 /// The cut directions of a shape. All members stay connected through others.
-fn cuts(shape: &str, size: usize) -> Vec<(Group, Group)> {
+fn cuts(shape: &str, size: usize) -> Cuts {
     let every = |first, step| Vec::from_iter((first..size).step_by(step));
     let pairs = match shape {
         // Two of three zones lose their link, or one direction of it.
@@ -32,24 +35,34 @@ fn cuts(shape: &str, size: usize) -> Vec<(Group, Group)> {
     pairs.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]).collect()
 }
 
+/// Gives the hosts other names, which decide who observes whom. The naming 0 changes nothing.
+fn renamed(cuts: Cuts, size: usize, naming: u64) -> Cuts {
+    let mut numbers = Vec::from_iter(0..size);
+    if naming > 0 {
+        numbers.sort_by_key(|number| MemberId::of(&format!("{naming} {number}")));
+    }
+    let rename = |group: Group| group.into_iter().map(|node| numbers[node]).collect();
+    cuts.into_iter().map(|(from, to)| (rename(from), rename(to))).collect()
+}
+
 fn names(group: &[usize]) -> Vec<String> {
     group.iter().map(|node| format!("n{node}")).collect()
 }
 
-fn cut_faults(shape: &str, size: usize, at_s: u64, until_s: u64) -> String {
+fn cut_faults(cuts: &Cuts, at_s: u64, until_s: u64) -> String {
     let fault = |(from, to): &(Group, Group)| {
         let (from, to) = (names(from), names(to));
         format!(
             "{{ kind = 'cut', at = '{at_s}s', until = '{until_s}s', from = {from:?}, to = {to:?} }},\n"
         )
     };
-    cuts(shape, size).iter().map(fault).collect()
+    cuts.iter().map(fault).collect()
 }
 
 /// The links over which no request gets an answer.
-fn broken_links(shape: &str, size: usize) -> BTreeSet<Link> {
+fn broken_links(cuts: &Cuts) -> BTreeSet<Link> {
     let mut links = BTreeSet::new();
-    for (from, to) in cuts(shape, size) {
+    for (from, to) in cuts {
         links.extend(from.iter().flat_map(|a| to.iter().flat_map(|b| [(*a, *b), (*b, *a)])));
     }
     links
@@ -110,10 +123,15 @@ impl Run {
 }
 
 /// Each cut lasts three minutes, and returns 15 s after it has healed.
-fn assert_no_work_crosses_a_cut(size: usize, shapes: impl IntoIterator<Item = &'static str>) {
+fn assert_no_work_crosses_a_cut(
+    size: usize,
+    naming: u64,
+    shapes: impl IntoIterator<Item = &'static str>,
+) {
     for shape in shapes {
-        let faults = cut_faults(shape, size, 20, 200) + &cut_faults(shape, size, 215, 280);
-        let (mut run, broken) = (Run::new(size, &faults, 1), broken_links(shape, size));
+        let cuts = renamed(cuts(shape, size), size, naming);
+        let faults = cut_faults(&cuts, 20, 200) + &cut_faults(&cuts, 215, 280);
+        let (mut run, broken) = (Run::new(size, &faults, 1), broken_links(&cuts));
         run.assert_avoids(80, &broken);
         run.assert_avoids(199, &broken);
         assert_eq!(run.reported(EventKind::Suspected, 140), [].into(), "{}", run.replay);
@@ -126,20 +144,47 @@ fn assert_no_work_crosses_a_cut(size: usize, shapes: impl IntoIterator<Item = &'
 
 #[test]
 fn no_work_crosses_a_cut_between_zones_of_12_members() {
-    assert_no_work_crosses_a_cut(12, SHAPES);
+    for naming in headcount_tiers::seeds(0..2, 6) {
+        assert_no_work_crosses_a_cut(12, naming, SHAPES);
+    }
 }
 
 #[cfg(feature = "system-tests")]
 #[test]
 fn no_work_crosses_a_cut_between_zones_of_30_members() {
-    assert_no_work_crosses_a_cut(30, SHAPES);
+    for naming in headcount_tiers::seeds(0..2, 4) {
+        assert_no_work_crosses_a_cut(30, naming, SHAPES);
+    }
+}
+
+/// One host of 30 loses its links to one of three zones.
+fn assert_zone_avoids_host(host: usize, zone: usize) {
+    let zone = Vec::from_iter((zone..30).step_by(3));
+    let cuts = vec![(vec![host], zone.clone()), (zone, vec![host])];
+    let mut run = Run::new(30, &cut_faults(&cuts, 20, 110), 1);
+    run.assert_avoids(109, &broken_links(&cuts));
+    run.assert_avoids(140, &[].into());
+    assert_eq!(run.reported(EventKind::Failed, 0), [].into(), "{}", run.replay);
+}
+
+#[test]
+fn a_zone_avoids_a_lost_host_that_it_does_not_observe() {
+    assert_zone_avoids_host(6, 2);
+}
+
+#[cfg(feature = "release-tests")]
+#[test]
+fn every_zone_avoids_every_lost_host() {
+    for host in 0..30 {
+        (1..3).for_each(|step| assert_zone_avoids_host(host, (host + step) % 3));
+    }
 }
 
 #[cfg(feature = "release-tests")]
 #[test]
 fn no_work_crosses_a_cut_between_zones_of_90_members() {
     // A single witness is found too late at this size. See `docs/known-faults.md`.
-    assert_no_work_crosses_a_cut(90, SHAPES.into_iter().filter(|shape| *shape != "witness"));
+    assert_no_work_crosses_a_cut(90, 0, SHAPES.into_iter().filter(|shape| *shape != "witness"));
 }
 
 #[cfg(feature = "system-tests")]
@@ -147,7 +192,7 @@ fn no_work_crosses_a_cut_between_zones_of_90_members() {
 fn a_host_that_dies_during_a_cut_fails_everywhere_within_four_detection_times() {
     for (shape, dead) in SHAPES.into_iter().flat_map(|shape| [(shape, 4), (shape, 5)]) {
         let death = format!("{{ kind = 'power-off', at = '70s', nodes = ['n{dead}'] }}");
-        let mut run = Run::new(30, &(cut_faults(shape, 30, 20, 200) + &death), 1);
+        let mut run = Run::new(30, &(cut_faults(&cuts(shape, 30), 20, 200) + &death), 1);
         run.avoided_at(90);
         let expected = (0..30).filter(|node| *node != dead).map(|node| (node, dead)).collect();
         assert_eq!(run.reported(EventKind::Failed, 0), expected, "{}", run.replay);
@@ -159,7 +204,7 @@ fn a_host_that_dies_during_a_cut_fails_everywhere_within_four_detection_times() 
 fn a_cut_that_heals_onto_a_lossy_network_needs_no_further_measurements() {
     for seed in 1..=4 {
         let faults =
-            cut_faults("zones", 12, 20, 100) + "{ kind = 'loss', at = '100s', rate = 0.1 }";
+            cut_faults(&cuts("zones", 12), 20, 100) + "{ kind = 'loss', at = '100s', rate = 0.1 }";
         Run::new(12, &faults, seed).assert_avoids(120, &[].into());
     }
 }
@@ -167,10 +212,11 @@ fn a_cut_that_heals_onto_a_lossy_network_needs_no_further_measurements() {
 #[cfg(feature = "system-tests")]
 #[test]
 fn a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time() {
-    let faults = cut_faults("zones", 30, 20, 80) + "{ kind = 'loss', at = '80s', rate = 0.1 }";
+    let faults =
+        cut_faults(&cuts("zones", 30), 20, 80) + "{ kind = 'loss', at = '80s', rate = 0.1 }";
     let avoided: usize = (1..=4).map(|seed| Run::new(30, &faults, seed).avoided_at(85).len()).sum();
     // A fifth of the pings get no ack, so waiting for the next regular ping would leave over a tenth of the links.
-    assert!(avoided * 10 < 4 * broken_links("zones", 30).len(), "{avoided}");
+    assert!(avoided * 10 < 4 * broken_links(&cuts("zones", 30)).len(), "{avoided}");
 }
 
 /// Only the links of observers, about a third here, need a measurement.
@@ -178,9 +224,9 @@ fn a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time() {
 #[test]
 fn most_links_get_work_within_two_periods_of_a_heal() {
     for heal_s in 60..65 {
-        let mut run = Run::new(30, &cut_faults("zones", 30, 20, heal_s), 1);
+        let mut run = Run::new(30, &cut_faults(&cuts("zones", 30), 20, heal_s), 1);
         let avoided = run.avoided_at(heal_s + 2).len();
-        assert!(avoided * 2 < broken_links("zones", 30).len(), "{avoided}\n{}", run.replay);
+        assert!(avoided * 2 < broken_links(&cuts("zones", 30)).len(), "{avoided}\n{}", run.replay);
     }
 }
 

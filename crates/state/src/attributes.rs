@@ -241,21 +241,25 @@ impl Attributes {
         if let Some((key, _)) = self.tags.iter().find(|(k, v)| is_unsafe(k) || is_unsafe(v)) {
             return Err(AttributesError::TagControl(key.clone()));
         }
+
         if self.zone.len() > MAX_ZONE_BYTES {
             return Err(AttributesError::ZoneTooLong(self.zone.len()));
         }
         if is_unsafe(&self.zone) {
             return Err(AttributesError::ZoneControl(self.zone.clone()));
         }
+
         if self.protocol.min > self.protocol.max {
             return Err(AttributesError::Protocol(self.protocol));
         }
+
         if self.unreachable.len() > MAX_UNREACHABLE {
             return Err(AttributesError::TooManyUnreachable(self.unreachable.len()));
         }
         if !self.unreachable.is_sorted_by(|one, next| one < next) {
             return Err(AttributesError::UnreachableOrder);
         }
+
         Ok(())
     }
 }

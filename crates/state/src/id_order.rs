@@ -78,10 +78,11 @@ impl IdOrder {
 
     /// The index of the same members in a list that is sorted by id.
     pub(crate) fn for_sorted_list(&self) -> IdOrder {
-        let (mask, mut index, mut position) = (self.mask(), self.clone(), 0);
-        for entry in index.slots.iter_mut().filter(|entry| **entry != EMPTY) {
+        let mask = self.mask();
+        let mut index = self.clone();
+        for (position, entry) in (0..).zip(index.slots.iter_mut().filter(|entry| **entry != EMPTY))
+        {
             *entry = (*entry & !mask) | position;
-            position += 1;
         }
         index
     }
@@ -214,7 +215,8 @@ impl IdOrder {
         if self.slots.is_empty() {
             return None;
         }
-        let (mask, tag) = (self.mask(), self.entry(id, 0));
+        let mask = self.mask();
+        let tag = self.entry(id, 0);
         let mut slot = self.home(id);
         while let Some(entry) = self.entry_at(slot) {
             if entry & !mask == tag && id_at((entry & mask) as usize) == id {

@@ -154,11 +154,13 @@ impl Table {
             attributes_changed: false,
             attributes_outdated: false,
         };
+
         let recorded = self.get(update.claim.id);
         let latest = self.latest_of(update.claim.id, recorded);
         let checked = check_bounds(update, recorded, self.max_generation(now));
         merged.attributes_outdated =
             checked.is_ok() && recorded.is_some_and(|record| has_older_attributes(update, record));
+
         if let Err(refusal) = checked {
             merged.outcome = Outcome::Refused(refusal);
         } else if update.claim.id == self.own.id && !self.own.is_displaced() {
@@ -179,6 +181,7 @@ impl Table {
                 merged.outcome = Outcome::Own(change);
             }
         }
+
         merged
     }
 
@@ -294,7 +297,8 @@ fn check_bounds(
 /// of its own process.
 fn newer_attributes<'a>(update: &'a Update, record: Record<'_>) -> Option<&'a Arc<Attributes>> {
     let offered = update.attributes.as_ref()?;
-    let (life, known) = (record.claim.life(), record.attributes.version);
+    let life = record.claim.life();
+    let known = record.attributes.version;
     let shown = match record.is_live() {
         true => is_published_by(offered, life),
         false => offered.version.life <= life,

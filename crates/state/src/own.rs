@@ -241,6 +241,7 @@ impl Table {
         let Some(mine) = self.get(self.own.id).map(|record| record.claim) else {
             return Outcome::Known;
         };
+
         // Only the owner changes its attributes. Newer ones are forged or damaged, and would hide them.
         let newest = update.attributes.as_ref().map(|attributes| attributes.version);
         let hidden = newest.is_some_and(|newest| {
@@ -250,12 +251,14 @@ impl Table {
             self.take_new_generation(now, Some(received), mine.over);
             return Outcome::Own(OwnChange::NewGeneration);
         }
+
         if received.version == mine.version {
             return Outcome::Known;
         }
         if received.version < mine.version {
             return Outcome::Answer;
         }
+
         // After its goodbye the owner has nothing to refute. An answer would be smaller than the
         // received claim, so the peer would answer it in turn, without end.
         if self.own.standing == Standing::Left {
@@ -269,6 +272,7 @@ impl Table {
         if self.own.standing == Standing::Evicted {
             return self.adopt_other_life(now, update);
         }
+
         if self.own.is_backing_off() {
             let same_process = received.life().instance == self.own.life.instance;
             if !same_process || (!received.is_live() && received.life() == mine.life()) {
@@ -278,6 +282,7 @@ impl Table {
             self.own.life.generation = self.own.life.generation.max(received.life().generation);
             return Outcome::Known;
         }
+
         if received.life() == mine.life() {
             return self.refute(now, received, mine);
         }
@@ -309,7 +314,8 @@ impl Table {
     /// Whether the owner leaves its name to another live process with a larger life. The process with the largest life
     /// never yields, so a name conflict always has a winner.
     fn yields_to(&self, now: Time, update: &Update) -> bool {
-        let (rival, own) = (update.claim, self.own.life.instance);
+        let rival = update.claim;
+        let own = self.own.life.instance;
         let has_lost_tie_break = rival.over == Some(own) && rival.life().instance > own;
         // A process that had the owner's address is a predecessor, and no longer runs.
         let address = update.attributes.as_ref().map(|attributes| attributes.address);

@@ -175,8 +175,10 @@ impl Rows {
             status: version.status(),
             has_extras,
         };
+
         let change = self.next_change;
         self.next_change += 1;
+
         let before = self.find(id);
         if before.is_some_and(|position| self.rows[position].has_extras && !has_extras) {
             self.extras.remove(&id);
@@ -205,7 +207,8 @@ impl Rows {
     }
 
     fn push(&mut self, row: Row, change: u64) {
-        let (id, position) = (row.id, self.rows.len());
+        let id = row.id;
+        let position = self.rows.len();
         reserve_one(&mut self.rows);
         reserve_one(&mut self.changed);
         self.rows.push(row);

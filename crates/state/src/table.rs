@@ -461,6 +461,7 @@ impl Table {
         let parts = Summary::of(claim, &attributes);
         self.summary.add(parts);
         self.recent.add(id, self.summary.sync.wrapping_sub(sync_before));
+
         if claim.is_live() {
             self.sketch.add(sketch_element(claim, &attributes, parts.sync));
             self.live += 1;
@@ -479,6 +480,7 @@ impl Table {
                 _ => self.drop_address(id),
             }
         }
+
         self.rows.put(claim, attributes, provenance);
         self.log_change(id);
     }

@@ -275,7 +275,8 @@ fn read(payload: &[u8], pool: Option<&AttributesPool>) -> Result<DatagramMessage
     let datagram = proto::Datagram::decode(payload)?;
     let heartbeat = Heartbeat::from_proto(datagram.heartbeat)?;
     let body = Body::from_proto(datagram.body.ok_or(DecodeError::invalid("body"))?)?;
-    let (mut updates, mut proofs) = (Vec::with_capacity(datagram.updates.len()), Vec::new());
+    let mut updates = Vec::with_capacity(datagram.updates.len());
+    let mut proofs = Vec::new();
     for update in datagram.updates {
         let secret = update.secret.as_slice().try_into().ok();
         let update = update::from_proto(update, pool)?;
@@ -316,11 +317,13 @@ impl Body {
                 ProtoBody::Wants(proto::Wants { keys: keys.iter().copied().take(items).collect() })
             }
             Body::Query { nonce, subject, since, refused, link_test } => {
-                let (subject, since_ms) = (Some(subject.to_proto()), whole_millis(since));
+                let subject = Some(subject.to_proto());
+                let since_ms = whole_millis(since);
                 ProtoBody::Query(proto::Query { nonce, subject, since_ms, refused, link_test })
             }
             Body::Opinion { nonce, finding, word, refused } => {
-                let (finding, last_ack_age_ms) = (finding.to_proto().into(), whole_millis(word));
+                let finding = finding.to_proto().into();
+                let last_ack_age_ms = whole_millis(word);
                 ProtoBody::Opinion(proto::Opinion { nonce, finding, last_ack_age_ms, refused })
             }
             Body::Store(ref message) => ProtoBody::Store(message.to_vec()),

@@ -108,6 +108,7 @@ impl FactsMessage {
             let ban = Ban::from_proto(ban.ok_or(DecodeError::invalid("facts.bans"))?)?;
             Ok(BanFact { stamp_ms, epoch, ban, keep_until_ms })
         };
+
         let members = update::all_from_proto(message.members, None)?;
         let is_fact = |update: &Update| match update.claim.status() {
             Status::Failed => update.attributes.is_some(),
@@ -116,6 +117,7 @@ impl FactsMessage {
         if !members.iter().all(is_fact) {
             return Err(DecodeError::invalid("facts.members"));
         }
+
         Ok(FactsMessage {
             is_established: message.established,
             settings_hash: message.settings_hash,

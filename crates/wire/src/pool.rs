@@ -54,8 +54,8 @@ impl AttributesPool {
         attributes: Attributes,
         check: fn(Attributes) -> Result<Arc<Attributes>, DecodeError>,
     ) -> Result<Arc<Attributes>, DecodeError> {
-        let (mut generations, key) =
-            (self.generations(), (attributes.name.id(), attributes.version));
+        let mut generations = self.generations();
+        let key = (attributes.name.id(), attributes.version);
         let is_equal = |known: &Arc<Attributes>| **known == attributes;
         if let Some(known) = generations.young.get(&key).cloned().filter(is_equal) {
             return Ok(known);

@@ -67,8 +67,9 @@ impl Request {
     /// Encodes the request to a member of `cluster`, with its head.
     pub fn encode(&self, cluster: ClusterId, header: &RequestHeader) -> Vec<u8> {
         let text = |name: &Option<Name>| name.as_ref().map(Name::to_string).unwrap_or_default();
-        let (caller, callee, depth) =
-            (text(&header.caller), text(&header.callee), header.depth.into());
+        let caller = text(&header.caller);
+        let callee = text(&header.callee);
+        let depth = header.depth.into();
         let kind = match self {
             Request::View => Kind::View(proto::ViewRequest {
                 details: header.is_inspection,

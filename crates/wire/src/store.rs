@@ -40,7 +40,8 @@ pub fn decode_store_message(bytes: &[u8]) -> Result<Message, DecodeError> {
 }
 
 pub(crate) fn to_proto(message: &Message) -> proto::StoreMessage {
-    let (mut deltas, mut entries) = (Vec::new(), Vec::new());
+    let mut deltas = Vec::new();
+    let mut entries = Vec::new();
     for update in &message.updates {
         match update {
             Update::Keys(delta) => deltas.push(delta_to_proto(delta)),

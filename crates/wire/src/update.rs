@@ -85,6 +85,7 @@ pub(crate) fn from_proto(
         (Some(id), Some(of_name)) if id != of_name => None,
         (id, of_name) => of_name.or(id),
     };
+
     Ok(Update {
         claim: Claim {
             id: id.ok_or(DecodeError::invalid("update.id"))?,
@@ -143,6 +144,7 @@ pub(crate) fn attributes_from_proto(
         unreachable: attributes.unreachable.into_iter().filter_map(MemberId::from_u64).collect(),
         keys: KeyIds::new(attributes.keys.into_iter().map(KeyId::from_u8)),
     };
+
     match pool {
         Some(pool) => pool.share(decoded, check),
         None => check(decoded),

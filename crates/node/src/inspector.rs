@@ -287,7 +287,9 @@ impl Inspector {
     }
 
     fn wrong_keys(&self, keys: KeyMismatch) -> String {
-        let (own, theirs, cluster) = (key_names(keys.own), key_names(keys.theirs), &self.cluster);
+        let own = key_names(keys.own);
+        let theirs = key_names(keys.theirs);
+        let cluster = &self.cluster;
         if keys.has_same_id() {
             format!(
                 "it rejects {own}: its cluster is not called {cluster:?}, or its key is another with that id"
@@ -307,6 +309,7 @@ impl Inspector {
         let RemoteDocument { node, joined, view_id, mut members, contacts } =
             RemoteDocument::at(&table, NOW);
         let RemoteView { members: records, release, .. } = table;
+
         let Some(details) = details else {
             let view = View {
                 node,
@@ -324,7 +327,8 @@ impl Inspector {
                 contacts,
                 problems: Vec::new(),
             };
-            let (bans, vitals) = (Vec::new(), BTreeMap::new());
+            let bans = Vec::new();
+            let vitals = BTreeMap::new();
             return Ok(Inspection {
                 view,
                 records,
@@ -338,10 +342,12 @@ impl Inspector {
                 history: None,
             });
         };
+
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
         let Details { mut view, health, bans, vitals, period_s, doubt, quorum, history, .. } =
             serde_json::from_value(details).map_err(invalid)?;
+
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
                 // Only the record has checked the keys of the tags.
@@ -351,7 +357,9 @@ impl Inspector {
         }
         view.members = members;
         add_partition(&mut view, &health);
-        let (problems, contacts) = (view.problems.clone(), view.contacts.clone());
+        let problems = view.problems.clone();
+        let contacts = view.contacts.clone();
+
         let ban = |BanDocument { name, until_ms, reason }| {
             Ok(Ban { name: Name::new(&name).map_err(invalid)?, until_ms, reason })
         };

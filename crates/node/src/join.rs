@@ -117,6 +117,7 @@ pub(crate) async fn join(
             }
         });
     }
+
     while !report.joined() && report.is_pending() {
         tokio::select! {
             Some(done) = lookups.join_next() => {
@@ -130,6 +131,7 @@ pub(crate) async fn join(
                         continue;
                     }
                 };
+
                 for address in addresses {
                     let command = Command::Join { seed: address, reply: reply.clone() };
                     let outcome = match commands.send(command).await {
@@ -150,6 +152,7 @@ pub(crate) async fn join(
             }
         }
     }
+
     while let Ok((dialled, result)) = answers.try_recv() {
         report.record_answer(dialled, &result);
     }

@@ -80,7 +80,8 @@ fn subscribe(
     caller: Weak<Sender<Answer>>,
     resolver: impl FnOnce(&str) -> Answer + Send + 'static,
 ) -> io::Result<()> {
-    let (key, mut lookups) = ((process::id(), host.to_owned()), running());
+    let key = (process::id(), host.to_owned());
+    let mut lookups = running();
     if !lookups.contains_key(&key) {
         let key = key.clone();
         // A runtime that shuts down waits for its blocking tasks, but not for this thread.

@@ -306,7 +306,8 @@ impl Node {
         if self.shared().published_doubt().is_some() {
             return false;
         }
-        let (holders, score) = (self.shared().key_holders(), scores(key.as_ref()));
+        let holders = self.shared().key_holders();
+        let score = scores(key.as_ref());
         let selected = holders.iter().filter(|(_, member)| select(member));
         let owner = selected.max_by_key(|(id, _)| score(*id));
         // A doubt may have begun before the members were read.

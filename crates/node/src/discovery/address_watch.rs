@@ -73,12 +73,14 @@ impl AddressWatch {
             return None;
         }
         self.next_check = now + engine.config().period;
+
         let address = engine.table().own_attributes().address;
         let is_lost = self.was_on_host && is_missing(address);
         // The old address may linger, and an address that was chosen during an outage may be the wrong one.
         let is_doubtful = is_lost || engine.misses_pings() || engine.is_isolated();
         // At the fallback, the node moves back as soon as the routes do.
         let is_doubtful = is_doubtful || self.fallback == Some(address.ip());
+
         let with_port = |ip| SocketAddr::new(ip, address.port());
         let next = match self.origin.clone() {
             Origin::NoRoute => self.by_routes(address, engine),
@@ -90,11 +92,13 @@ impl AddressWatch {
             }
             _ => None,
         };
+
         // While one interface restarts, its routes lead by the other, where members may not reach this node.
         let is_detour = next.is_some_and(|next| Some(next.ip()) == self.fallback);
         self.detour_since = self.detour_since.or(Some(now)).filter(|_| is_detour);
         let has_waited = |since: Instant| now >= since + engine.config().detection_time;
         let next = next.filter(|_| self.detour_since.is_none_or(has_waited));
+
         if next.is_some() {
             self.was_on_host = true;
             match &self.origin {
@@ -103,6 +107,7 @@ impl AddressWatch {
                 _ => {}
             }
         }
+
         let lost = (is_lost && next.is_none()).then(|| self.lost(address));
         self.problem.set(lost.or_else(|| self.problem_at(next.unwrap_or(address))));
         next
@@ -124,7 +129,8 @@ impl AddressWatch {
             sources.filter(|source| is_routable(*source)).collect()
         };
         // A peer that has never answered may have chosen the same wrong network, so its route is the last resort.
-        let (trusted, mut others) = (targets(true, &self.seeds), targets(false, &self.remembered));
+        let trusted = targets(true, &self.seeds);
+        let mut others = targets(false, &self.remembered);
         if trusted.is_empty() && others.is_empty() {
             others = advertise::outside_addresses(self.bound);
         }
@@ -185,6 +191,7 @@ fn default_source(bound: SocketAddr) -> Option<IpAddr> {
 fn by_network(network: &Network, present: Option<IpAddr>) -> Option<IpAddr> {
     // The start has shown that the addresses can be listed, so an error passes, and the next check tries again.
     let found = interfaces::addresses_in(network).ok()?;
-    let (best, present) = (found.first()?, found.iter().find(|it| Some(it.ip) == present));
+    let best = found.first()?;
+    let present = found.iter().find(|it| Some(it.ip) == present);
     present.is_none_or(|it| it.is_last_resort() && !best.is_last_resort()).then_some(best.ip)
 }

@@ -117,7 +117,8 @@ fn in_network(network: Network, bound: SocketAddr) -> Result<Chosen, String> {
              RestrictAddressFamilies"
         )
     })?;
-    let (ip, reason) = (bound.ip().to_canonical(), format!("it matches {network}"));
+    let ip = bound.ip().to_canonical();
+    let reason = format!("it matches {network}");
     if found.iter().any(|it| it.ip == ip) {
         return Ok((bound, Origin::Fixed, reason));
     }

@@ -89,11 +89,13 @@ impl EventLog {
         match event {
             Event::DatagramsLost { member, .. } if self.tcp_only && !self.quiet => {
                 let problem = no_datagrams_over_tcp(member);
-                let (event, member) = (event.name(), member.name());
+                let event = event.name();
+                let member = member.name();
                 return log!(Level::WARN, %event, %member, problem = %problem.kind, "{problem}");
             }
             Event::DatagramsPass(member) if self.tcp_only && !self.quiet => {
-                let (event, member) = (event.name(), member.name());
+                let event = event.name();
+                let member = member.name();
                 return tracing::info!(target: LOG_TARGET, %event, %member, "{member} answers pings again");
             }
             _ => {}
@@ -133,16 +135,19 @@ impl EventLog {
         if self.quiet {
             return write(Level::DEBUG, &entry);
         }
+
         let kind = event.name();
         // What happened to one member is logged in its order.
         let precedes =
             |burst: &&mut Burst| burst.kind != kind && burst.members.contains(&member.id());
         self.bursts.iter_mut().filter(precedes).for_each(Burst::write);
+
         let Some(burst) = self.bursts.iter_mut().find(|burst| burst.kind == kind) else {
             let (members, first, attributes) = Default::default();
             self.bursts.push(Burst { kind, since: now, last: now, members, first, attributes });
             return write(level(event), &entry);
         };
+
         burst.last = now;
         burst.attributes.extend(&entry.changes.attributes);
         let is_new = burst.members.insert(member.id());
@@ -151,6 +156,7 @@ impl EventLog {
         if let Some(earlier) = burst.first.iter_mut().find(is_same_member) {
             earlier.changes.extend(&entry.changes);
         }
+
         match is_new && burst.first.len() < LINES_MAX {
             true => burst.first.push(entry),
             false => write(Level::DEBUG, &entry),
@@ -189,8 +195,8 @@ impl Burst {
     }
 
     fn write(&mut self) {
-        let (members, first) =
-            (std::mem::take(&mut self.members).len(), std::mem::take(&mut self.first));
+        let members = std::mem::take(&mut self.members).len();
+        let first = std::mem::take(&mut self.first);
         let shares_line = members > LINES_MAX;
         let attributes = Vec::from_iter(std::mem::take(&mut self.attributes));
         for entry in &first {

@@ -116,7 +116,8 @@ impl JoinAttempts {
 
     /// Whether `seed` is an address of this node.
     pub(crate) fn is_self(&self, seed: SocketAddr) -> bool {
-        let (seed, [bound, _]) = (canonical(seed), self.own);
+        let seed = canonical(seed);
+        let [bound, _] = self.own;
         let is_loopback = bound.ip().is_unspecified() && seed.ip().is_loopback();
         self.own.contains(&seed) || is_loopback && seed.port() == bound.port()
     }
@@ -266,10 +267,12 @@ impl JoinAttempts {
             Err(error) => {
                 let cause = self.causes.remove(&seed).flatten();
                 let failing = &mut self.problems.failing;
-                let (known, room) = (failing.contains_key(&seed), failing.len() < FAILING_MAX);
+                let known = failing.contains_key(&seed);
+                let room = failing.len() < FAILING_MAX;
                 if known || room {
                     failing.insert(seed, (error.clone(), cause));
                 }
+
                 if known || !room {
                     tracing::debug!(target: LOG_TARGET, peer = %seed, "still cannot join through {seed}: {error}");
                 } else if is_routine {
@@ -284,6 +287,7 @@ impl JoinAttempts {
                 }
             }
         }
+
         if let Some(attempt) = self.open.remove(&seed) {
             self.search.attempt_ended(seed, result.is_ok());
             reply(attempt.waiting, seed, result);

@@ -127,7 +127,9 @@ impl SeedSearch {
         if self.awaits_acks {
             return NextSeeds::default();
         }
-        let (count, mut taken) = (self.allowance.min(room), BTreeSet::new());
+
+        let count = self.allowance.min(room);
+        let mut taken = BTreeSet::new();
         if count > 0 && !self.admitting.is_empty() {
             let heard = map_of(heard);
             // A stranger that answers a ping becomes a member, but only a join brings the rest of its cluster at once.
@@ -135,6 +137,7 @@ impl SeedSearch {
             if self.pinged.is_empty() || admitters.any(|member| !self.known.contains(member)) {
                 self.known = members.collect();
             }
+
             let has_aliases = self.admitting.difference(&self.known).count() >= ALIASES_MAX;
             for waiting in [&mut self.configured, &mut self.remembered] {
                 waiting.retain(|seed| {
@@ -142,15 +145,18 @@ impl SeedSearch {
                     !self.known.contains(member.unwrap_or(seed))
                 });
             }
+
             let waiting = self.configured.iter().chain(&self.remembered).copied();
             let unpinged = waiting.filter(|address| has_aliases && !self.pinged.contains(address));
             let pings: Vec<SocketAddr> = unpinged.take(PINGS_MAX).collect();
             if !pings.is_empty() {
                 self.pinged.extend(&pings);
-                (self.awaits_acks, self.wave_end) = (true, now + WAVE_INTERVAL);
+                self.awaits_acks = true;
+                self.wave_end = now + WAVE_INTERVAL;
                 return NextSeeds { pings, ..NextSeeds::default() };
             }
         }
+
         let awaits_names = self.is_resolving && self.wave == FIRST_WAVE;
         let remembered = (!awaits_names).then_some(&mut self.remembered);
         for waiting in [Some(&mut self.configured), remembered].into_iter().flatten() {

@@ -56,12 +56,14 @@ impl SettingsWatch {
 /// What `own` asks for beyond the defaults, and does not get from the configuration `in_force`. A sentence each.
 fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<String> {
     use Detector::{Lifeguard, Observers, Swim};
+
     // A program may set the period with or without the intervals that follow it.
     let plain = Config::new(own.cluster);
     let usual = plain.clone().with_period(own.period);
     let has_probe_timeout =
         ![plain.probe_timeout, usual.probe_timeout].contains(&own.probe_timeout);
     let adapts = own.period_max > own.period;
+
     // Each setting, whether it differs from its default, and the detectors that use it.
     let by_detector: [(&str, bool, &[Detector]); 8] = [
         ("--period-max", adapts, &[Swim, Lifeguard]),
@@ -81,7 +83,9 @@ fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<Str
             &[Lifeguard, Observers],
         ),
     ];
-    let (detector, period) = (in_force.detector, in_force.period);
+
+    let detector = in_force.detector;
+    let period = in_force.period;
     let mut findings = Vec::new();
     for (name, _, _) in
         by_detector.iter().filter(|(_, is_set, users)| *is_set && !users.contains(&detector))
@@ -92,6 +96,7 @@ fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<Str
         findings
             .push(format!("--period-max has no effect with the cluster's period of {period:?}"));
     }
+
     let time = own.detection_time;
     if detector != Observers
         && time != plain.detection_time
@@ -104,6 +109,7 @@ fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<Str
             detector.as_str()
         ));
     }
+
     let intervals = |config: &Config| {
         [
             config.probe_timeout,
@@ -130,6 +136,7 @@ fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<Str
             ));
         }
     }
+
     if in_force.missing_ttl > own.missing_ttl {
         findings.push(format!(
             "--missing-ttl is raised to the cluster's detection time of {:?}",
@@ -139,6 +146,7 @@ fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<Str
     if in_force.limits.tombstone_ttl > own.limits.tombstone_ttl {
         findings.push(format!("--tombstone-ttl is raised to the cluster's period of {period:?}"));
     }
+
     findings
 }
 

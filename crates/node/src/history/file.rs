@@ -82,6 +82,7 @@ impl HistoryFile {
                 problem(format!("cannot be {what}: {error}; use a file in a writable folder"))
             }
         };
+
         let mut options = OpenOptions::new();
         options.read(true).append(true).create(true);
         let file = match options.open(path) {
@@ -98,6 +99,7 @@ impl HistoryFile {
         {
             return Ok(None);
         }
+
         // With the resolved path, a rewrite keeps a symbolic link intact, and replaces the locked file even if a link
         // has changed since.
         let resolved_path = fs::canonicalize(path)
@@ -109,6 +111,7 @@ impl HistoryFile {
             let foreign = format!("belongs to the cluster {other:?}; use another file");
             return Err(problem(foreign));
         }
+
         let mut opened = HistoryFile {
             path: resolved_path,
             cluster: cluster.to_owned(),
@@ -123,6 +126,7 @@ impl HistoryFile {
             Err(error) if is_disk_fault(&error) => {}
             written => written.map_err(cannot("written"))?,
         }
+
         tracing::info!(
             path = %path.display(),
             lines = contents.lines,
@@ -257,6 +261,7 @@ impl FileContents {
         let mut contents = FileContents::default();
         let mut reader = BufReader::new(file);
         let mut line = Vec::new();
+
         loop {
             line.clear();
             let most = LINE_MAX_BYTES as u64 + 1;
@@ -264,12 +269,14 @@ impl FileContents {
                 return Ok(contents);
             }
             contents.lines += 1;
+
             let ended = line.last() == Some(&b'\n');
             if !ended && line.len() > LINE_MAX_BYTES {
                 reader.skip_until(b'\n')?;
                 contents.add_line_error(LineError::TooLong(LINE_MAX_BYTES));
                 continue;
             }
+
             match serde_json::from_slice::<Line>(&line).map_err(LineError::from) {
                 Ok(Line::Head { version: VERSION, cluster }) if contents.lines == 1 => {
                     contents.cluster = Some(cluster);

@@ -110,6 +110,7 @@ impl OpenedHistory {
                 }
             }
         };
+
         let last = history.latest_ms();
         let mut timeline = Timeline::start(last);
         let stopped = (last > 0).then_some((last, ObserverEvent::Stopped));
@@ -117,6 +118,7 @@ impl OpenedHistory {
         let observer_events: Vec<(u64, ObserverEvent)> =
             stopped.into_iter().chain([started]).collect();
         observer_events.iter().for_each(|(at_ms, event)| event.apply(*at_ms, &mut history));
+
         let shared = SharedHistory(Arc::new(Mutex::new(Inner {
             history,
             timeline,

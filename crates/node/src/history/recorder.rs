@@ -43,7 +43,8 @@ impl Recorder {
         own: MemberId,
         reporter: ProblemReporter,
     ) -> Recorder {
-        let (shared, file) = (opened.shared.clone(), opened.file.take());
+        let shared = opened.shared.clone();
+        let file = opened.file.take();
         let now = shared.with(|_, timeline| timeline.now());
         reporter.set(opened.problem.take());
         let (writer, reporter) = match file {

@@ -88,7 +88,8 @@ impl Writer {
                 None
             }
             Ok((file, Err(error))) => {
-                (self.rewrite, self.failed) = (true, true);
+                self.rewrite = true;
+                self.failed = true;
                 let path = self.file.insert(file).path().display();
                 let message = format!(
                     "this node cannot write its history file {path}, and tries again every minute: {error}"

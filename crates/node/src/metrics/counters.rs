@@ -34,6 +34,7 @@ fn families(encoder: &mut DescriptorEncoder<'_>, stats: &NodeStats) -> fmt::Resu
         ("malformed", p.malformed_rejected),
     ];
     family(encoder, "frames_rejected", help, "reason", ConstCounter::new, rejected)?;
+
     let help = "Table exchanges started: with tables in datagrams, with sketches (set reconciliation), or \
                 over streams";
     let exchanges = [
@@ -42,6 +43,7 @@ fn families(encoder: &mut DescriptorEncoder<'_>, stats: &NodeStats) -> fmt::Resu
         ("stream", p.exchanges_stream),
     ];
     family(encoder, "exchanges", help, "method", ConstCounter::new, exchanges)?;
+
     let help = "Entries dropped because a queue was full: datagrams to send, updates to gossip, pings for \
                 other members (ping-req), datagrams that waited for a stream, what the transport received, \
                 and datagrams of the key-value store";

@@ -27,7 +27,8 @@ pub(super) struct EventMetrics {
 
 impl EventMetrics {
     pub(super) fn register(registry: &mut Registry) -> EventMetrics {
-        let (by_name, missed) = (Family::<Label, Counter>::default(), Counter::default());
+        let by_name = Family::<Label, Counter>::default();
+        let missed = Counter::default();
         let detection = Histogram::new(DETECTION_BOUNDS);
         // A rate begins with the second sample, so the first event would not show in a series that it creates.
         for name in Event::NAMES.iter().filter(|name| !NOT_COUNTED.contains(name)) {

@@ -36,9 +36,11 @@ fn view(encoder: &mut DescriptorEncoder<'_>, listing: &Listing) -> fmt::Result {
     };
     let counts = statuses.map(|status| (status.as_str(), with(status)));
     family(encoder, "members", help, "status", ConstGauge::new, counts)?;
+
     let serving = members.serving().count();
     let help = "Members that can take work: live, serving, reachable and not recovering";
     gauge(encoder, "members_serving", help, serving)?;
+
     let count = |matches: fn(&Member) -> bool| members.live().filter(|m| matches(m)).count();
     let help = "Members that returned after a failure and get no work yet";
     gauge(encoder, "members_recovering", help, count(Member::is_recovering))?;
@@ -47,6 +49,7 @@ fn view(encoder: &mut DescriptorEncoder<'_>, listing: &Listing) -> fmt::Result {
     let help = "Live members that at least one other member cannot reach";
     let partial = count(|member| !member.unreachable_from().is_empty());
     gauge(encoder, "members_partial", help, partial)?;
+
     let agreement = members.agreement();
     gauge(encoder, "peers_heard", "Peers in recent contact", agreement.heard)?;
     gauge(
@@ -65,23 +68,27 @@ fn health(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::Result {
     gauge(encoder, "members_present", "Members that are alive or suspect", present)?;
     let help = "Failed members that have neither returned nor been forgotten";
     gauge(encoder, "members_missing", help, missing)?;
+
     let contacts = node.contacts().all();
     let worst = contacts.iter().map(|(_, contact)| contact.warning).max().unwrap_or(0);
     let help = "Highest early warning among the members in recent contact, 0 to 1";
     gauge(encoder, "warning_max", help, f64::from(worst) / 100.0)?;
     let own = f64::from(node.condition().warning) / 100.0;
     gauge(encoder, "warning", "Early warning about this node itself, 0 to 1", own)?;
+
     let links = || contacts.iter().filter_map(|(_, contact)| contact.link);
     let pings: u32 = links().map(|link| link.samples).sum();
     let lost: f32 = links().map(|link| link.loss * link.samples as f32).sum();
     let loss = if pings == 0 { 0.0 } else { f64::from(lost / pings as f32) };
     gauge(encoder, "link_loss_ratio", "Share of recent pings that were lost, 0 to 1", loss)?;
+
     let mut latencies: Vec<f64> =
         links().filter_map(|link| link.latency).map(|latency| latency.as_secs_f64()).collect();
     latencies.sort_unstable_by(f64::total_cmp);
     let median = latencies.get(latencies.len() / 2).copied().unwrap_or(0.0);
     let help = "Median round-trip time of pings over all links, in seconds";
     gauge(encoder, "link_latency_seconds", help, median)?;
+
     let phi = contacts.iter().filter_map(|(_, contact)| contact.phi).fold(0.0, f32::max);
     gauge(
         encoder,

@@ -232,9 +232,10 @@ impl Node {
         call: Call,
     ) -> oneshot::Receiver<Result<Bytes, CallFailure>> {
         let (mut reply, answer) = oneshot::channel();
-        let (services, shared) = (self.services().clone(), Arc::clone(self.shared()));
-        let (running, limit) =
-            (self.requester().calls.running.begin(), self.requester().handler_time());
+        let services = self.services().clone();
+        let shared = Arc::clone(self.shared());
+        let running = self.requester().calls.running.begin();
+        let limit = self.requester().handler_time();
         self.spawn(async move {
             let _running = running;
             let answer = tokio::select! {

@@ -52,10 +52,11 @@ impl Node {
         deadline: Duration,
     ) -> impl Future<Output = BTreeMap<Name, Result<Bytes, CallError>>> + Send {
         // Collected outside the future, so that the future is `Send` whatever the iterator is.
-        let (names, body) = (names_of(members), body.into());
+        let names = names_of(members);
+        let body = body.into();
         async move {
-            let (mut calls, mut results) =
-                (self.start_calls(names, service, &body, deadline), BTreeMap::new());
+            let mut calls = self.start_calls(names, service, &body, deadline);
+            let mut results = BTreeMap::new();
             while let Some((name, result)) = poll_fn(|context| calls.poll_next(context)).await {
                 results.insert(name, result);
             }

@@ -247,7 +247,8 @@ impl Node {
 
     /// Counters of the protocol and the sockets.
     pub fn stats(&self) -> NodeStats {
-        let (shared, store_dropped) = (&self.inner.shared, self.inner.store.dropped());
+        let shared = &self.inner.shared;
+        let store_dropped = self.inner.store.dropped();
         NodeStats {
             calls: self.requester().calls.overload.stats(),
             store_dropped,
@@ -478,7 +479,8 @@ impl Node {
         duration: Duration,
         reason: impl Into<String>,
     ) -> Result<(), NodeError> {
-        let (name, reason) = (Name::new(name)?, reason.into());
+        let name = Name::new(name)?;
+        let reason = reason.into();
         Ok(self.execute(|reply| Command::Evict { name, duration, reason, reply }).await??)
     }
 

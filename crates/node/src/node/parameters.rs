@@ -88,8 +88,10 @@ async fn follow_adoption(
 ) {
     let expected_s = (period * WINDOW_PERIODS).as_secs_f64();
     let mut windows_s: BTreeMap<Name, f64> = BTreeMap::new();
+
     while !names.is_empty() {
         sleep(ROUND_INTERVAL).await;
+
         let mut behind = Vec::new();
         for name in std::mem::take(&mut names) {
             let is_current =
@@ -98,6 +100,7 @@ async fn follow_adoption(
             if node.members().get(name.as_str()).is_none_or(|member| !member.is_live()) {
                 continue;
             }
+
             if let Some(details) = node.details_of(&name).await {
                 // A release that sends `period_s` reports unusable parameters itself.
                 let window_s =
@@ -113,6 +116,7 @@ async fn follow_adoption(
             }
             names.push(name);
         }
+
         reporter.set(behind.first().map(|first| {
             let more = if behind.len() > 1 { format!(" and {} more", behind.len() - 1) } else { String::new() };
             let message = format!("the last `set` has no effect at {first}{more}");

@@ -56,16 +56,17 @@ impl Node {
     }
 
     async fn flush_and_leave(&self, deadline: Duration) -> Leave {
-        let (Inner { shared, store, requester, .. }, start) =
-            (&*self.inner, tokio::time::Instant::now());
-        let (time_left, handler_time) =
-            (|| deadline.saturating_sub(start.elapsed()), requester.handler_time());
+        let Inner { shared, store, requester, .. } = &*self.inner;
+        let start = tokio::time::Instant::now();
+        let time_left = || deadline.saturating_sub(start.elapsed());
+        let handler_time = requester.handler_time();
         let members = self.members();
 
         // Before the flush, because peers ignore what a handler writes after the departure.
         let _ = timeout(handler_time.min(deadline / 4), self.requester().calls.running.finished())
             .await;
-        let (writes, is_flushed) = (store.last_writes(), store.flush(deadline / 2).await);
+        let writes = store.last_writes();
+        let is_flushed = store.flush(deadline / 2).await;
 
         let announce = self.execute(|reply| Command::Leave(members, reply));
         let (acknowledged, complete) = match timeout(time_left(), announce).await {
@@ -74,6 +75,7 @@ impl Node {
         };
         let _ =
             timeout(handler_time.min(time_left()), self.requester().calls.running.quiet()).await;
+
         let writes_delivered = is_flushed && store.last_writes() == writes;
         if !writes_delivered {
             // Not a `Problem`: the node is about to stop.

@@ -23,12 +23,17 @@ impl Node {
 
 /// Runs until the node stops or no receiver is left.
 async fn follow(mut events: Events, sender: watch::Sender<Members>) {
-    let (mut next_update, mut is_outdated, mut has_stopped) = (Instant::now(), false, false);
+    let mut next_update = Instant::now();
+    let mut is_outdated = false;
+    let mut has_stopped = false;
     while !has_stopped {
         tokio::select! {
             biased;
             () = sender.closed() => return,
-            event = events.next() => (is_outdated, has_stopped) = (true, event.is_none()),
+            event = events.next() => {
+                is_outdated = true;
+                has_stopped = event.is_none();
+            }
             () = sleep_until(next_update), if is_outdated => {}
         }
         if has_stopped || Instant::now() >= next_update {

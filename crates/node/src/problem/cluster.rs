@@ -75,7 +75,8 @@ pub(super) fn fell_silent_with_others(
     listing: &Listing,
     detection_time: Duration,
 ) -> bool {
-    let (missing, gap) = (&listing.missing, detection_time * VERDICT_GAP_MAX);
+    let missing = &listing.missing;
+    let gap = detection_time * VERDICT_GAP_MAX;
     missing.may_run(member) && missing.silent_hosts(member.since() - gap..=member.since() + gap) > 1
 }
 

@@ -71,12 +71,14 @@ pub(crate) struct Diagnosis<'a> {
 impl Diagnosis<'_> {
     pub(crate) fn problems(&self) -> Vec<Problem> {
         self.listing.iter().for_each(|member| text::spare(member.name().as_str()));
+
         let mut problems = Vec::new();
         problems.extend(self.of_process());
         problems.extend(self.of_standing());
         let is_joining = !self.condition.ready && self.condition.standing == Standing::Member;
         problems.extend(self.seeds.list(is_joining, self.reported));
         problems.extend(self.of_host());
+
         if self.condition.ready {
             let Diagnosis { health, lost_together, listing, address, .. } = *self;
             problems.extend(cluster::of_partition(&health, lost_together, listing, address));
@@ -88,6 +90,7 @@ impl Diagnosis<'_> {
             problems.extend(self.of_voters(quorum));
             problems.extend(of_quorum(quorum));
         }
+
         let at = self.members_by_address();
         // Live members come first, and then the latest failures.
         let mut members: Vec<&Member> = self.members.iter().collect();
@@ -101,6 +104,7 @@ impl Diagnosis<'_> {
                 .or_else(|| self.of_lossy_link(member))
         });
         let listed: Vec<Problem> = listed.collect();
+
         let more = (listed.len() + self.listing.expired_len()).saturating_sub(MEMBERS_MAX);
         // Replaced members come last, so that they crowd out no other member.
         let (replaced, listed): (Vec<_>, Vec<_>) =
@@ -108,6 +112,7 @@ impl Diagnosis<'_> {
         let named = listed.into_iter().chain(self.of_missing(false, &at));
         let named = named.chain(replaced).chain(self.of_missing(true, &at));
         problems.extend(named.take(MEMBERS_MAX));
+
         if more > 0 {
             problems.push(self.of_more_members(more, &problems));
         }
@@ -183,6 +188,7 @@ impl Diagnosis<'_> {
     fn of_host(&self) -> Vec<Problem> {
         let Condition { not_reached, isolated, late, clock_difference_ms, .. } = self.condition;
         let mut problems = Vec::new();
+
         if not_reached {
             let own = self.members.get(self.name.as_str()).map(|own| own.address().to_string());
             let message = format!(
@@ -194,19 +200,23 @@ impl Diagnosis<'_> {
             problems.push(Problem::public(ProblemKind::NotReached, message, remedy));
         }
         problems.extend(self.of_own_address().filter(|_| !not_reached));
+
         if isolated {
             let message = "this node has no contact with any other member";
             problems.push(Problem::public(ProblemKind::Isolated, message, "check its network"));
         }
+
         if late {
             let remedy = "give it or its machine more CPU time";
             problems.push(Problem::public(ProblemKind::Late, "this process wakes up late", remedy));
         }
+
         if self.condition.loses_large_datagrams {
             let message = "large datagrams get lost and small ones arrive";
             let remedy = "correct the MTU of the network, or start the agents with a lower --datagram-budget, such as 1200 for an MTU of 1280";
             problems.push(Problem::public(ProblemKind::Mtu, message, remedy));
         }
+
         if clock_difference_ms != 0 {
             let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
             let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
@@ -217,6 +227,7 @@ impl Diagnosis<'_> {
                 "correct the one that is wrong",
             ));
         }
+
         problems
     }
 
@@ -317,6 +328,7 @@ impl Diagnosis<'_> {
         let (name, address) = (member.name(), member.address());
         let ago = rough_duration(self.now.since(member.since()));
         let forget = format!("`headcount forget {}`", text::shell_operand(name.as_str()));
+
         if let Some(host) = member.heard_from() {
             let message = format!(
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
@@ -327,6 +339,7 @@ impl Diagnosis<'_> {
                 "`headcount doctor` there tells which",
             );
         }
+
         if let Some(successor) = self.listing.missing.successor_of(member.id()) {
             let message = format!("failed {ago} ago: replaced by {successor} at {address}");
             let problem = Problem::public(
@@ -339,6 +352,7 @@ impl Diagnosis<'_> {
                 ..problem
             };
         }
+
         if let Some(occupant) = at.get(&address).and_then(|names| names.first()) {
             let message = format!("failed {ago} ago: another process answers at {address}");
             let remedy = format!(
@@ -346,6 +360,7 @@ impl Diagnosis<'_> {
             );
             return Problem::public(ProblemKind::Failed, message, remedy);
         }
+
         let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
             Some(Reason::Refused) if member.is_session() => {
                 ("its session expired, or its agent is gone".to_owned(), "renew the session")

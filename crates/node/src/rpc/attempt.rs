@@ -41,7 +41,8 @@ impl Claim {
 impl Attempt {
     /// Returns the attempt, and the caller's handles to withdraw it and to await its outcome.
     pub(crate) fn new(request: Bytes, slot: Arc<Slot>) -> (Attempt, Claim, Answer) {
-        let ((reply, answer), claim) = (oneshot::channel(), Claim::default());
+        let (reply, answer) = oneshot::channel();
+        let claim = Claim::default();
         (Attempt { request, slot, reply, is_ping: false, claim: claim.clone() }, claim, answer)
     }
 

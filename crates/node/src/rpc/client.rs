@@ -121,7 +121,8 @@ impl Requester {
         kept: Kept,
     ) -> (Requester, mpsc::UnboundedReceiver<Dial>) {
         let (dials, to_dial) = mpsc::unbounded_channel();
-        let (slots, runtime) = (PerClass::new(|it| Slots::new(it.slots())), Handle::current());
+        let slots = PerClass::new(|it| Slots::new(it.slots()));
+        let runtime = Handle::current();
         (Requester { cluster, name, shared, calls, limits, slots, kept, dials, runtime }, to_dial)
     }
 
@@ -160,13 +161,15 @@ impl Requester {
         delivery: Delivery,
         attempts: &mut Attempts,
     ) -> Result<Vec<u8>, CallError> {
-        let (member, depth) = (self.find(name)?, CallScope::current().depth());
+        let member = self.find(name)?;
+        let depth = CallScope::current().depth();
         let (class, service) = request::classify(&request);
         let lane = Lane { service: service.into(), peer: Some(member.id()), depth };
         let too_long = || CallError::not_delivered(name, "the request exceeds 4 MiB; split it");
         if matches!(&request, Request::Call { body, .. } if body.len() > MAX_REQUEST_BYTES) {
             return Err(too_long());
         }
+
         let mut pending = Pending {
             requester: self,
             member: name,
@@ -186,6 +189,7 @@ impl Requester {
             is_shed: false,
             attempts,
         };
+
         let mut slot = self.slots[class].request(lane, class.weight(&request), pending.start);
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
@@ -206,12 +210,15 @@ impl Requester {
             }
         }
         let slot = Arc::new(slot);
+
         // Encode after admission, so that queued calls hold no copy of their bodies.
         let bytes = self.encode(&member, depth, &request, delivery.wants_details);
         if bytes.len() > REQUEST_HEAD_BYTES + MAX_REQUEST_BYTES {
             return Err(too_long());
         }
-        let (is_call, mut backoff) = (matches!(request, Request::Call { .. }), BACKOFF_MIN);
+
+        let is_call = matches!(request, Request::Call { .. });
+        let mut backoff = BACKOFF_MIN;
         loop {
             match pending.send(&bytes, &slot, is_call, delivery.is_repeatable).await? {
                 Reply::Body(body) => return Ok(body),
@@ -232,6 +239,7 @@ impl Requester {
                 }
                 Reply::Closed => return Err(CallError::Closed { member: name.to_owned() }),
             }
+
             pending.wait_for_room(self.sleep(backoff)).await?;
             pending.wait_to_repeat(&slot).await?;
             backoff = (backoff * 2).min(BACKOFF_MAX);
@@ -241,7 +249,8 @@ impl Requester {
     fn encode(&self, member: &Member, depth: u8, request: &Request, wants_details: bool) -> Bytes {
         let mut header = RequestHeader::default();
         (header.caller, header.callee) = (Some(self.name.clone()), Some(member.name().clone()));
-        (header.depth, header.is_inspection) = (depth, wants_details);
+        header.depth = depth;
+        header.is_inspection = wants_details;
         request.encode(self.cluster, &header).into()
     }
 
@@ -296,7 +305,8 @@ impl Requester {
 impl Pending<'_> {
     /// Awaits `room`, and reports a long wait as a problem. Fails as overloaded at `wait_limit`.
     async fn wait_for_room(&mut self, room: impl Future<Output = ()>) -> Result<(), CallError> {
-        let (overload, mut room) = (&self.requester.calls.overload, pin!(room));
+        let overload = &self.requester.calls.overload;
+        let mut room = pin!(room);
         if !std::mem::replace(&mut self.has_waited, true) {
             overload.waits();
         }
@@ -339,7 +349,8 @@ impl Pending<'_> {
         }
         let required = slot.required_time(needs_connection);
         if !required.is_zero() && self.elapsed() + required > self.limit {
-            (self.is_waiting, self.is_shed) = (true, true);
+            self.is_waiting = true;
+            self.is_shed = true;
             return Err(self.overloaded());
         }
         Ok(())
@@ -358,15 +369,18 @@ impl Pending<'_> {
         is_repeatable: bool,
     ) -> Result<Reply, CallError> {
         // The member may have moved while the request waited.
-        let (member, class) = (self.requester.find(self.member)?, self.class);
+        let member = self.requester.find(self.member)?;
+        let class = self.class;
         let to = Destination { address: member.address(), instance: member.life().instance, class };
         let new_attempt = || Attempt::new(request.clone(), Arc::clone(slot));
+
         // A stuck lane bypasses the pool, because a timeout closes a connection that healthy calls could use. So does a
         // call to a dead member, because a new connection to a dead host fails sooner than a pooled connection.
         let may_reuse = is_call && !slot.is_stuck() && member.is_live();
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
         let may_reuse = may_reuse && self.requester.shared.frozen.is_closed();
+
         let mut last_try = None;
         let _dial = loop {
             self.check_time_left(slot, false)?;
@@ -385,6 +399,7 @@ impl Pending<'_> {
                 self.attempts.first_error.get_or_insert(error);
                 break None;
             }
+
             // Shed before waiting to dial, or the slots would fill with requests that have no time for a handshake.
             self.check_time_left(slot, true)?;
             let now = self.requester.now();
@@ -399,6 +414,7 @@ impl Pending<'_> {
                 ));
             }
         };
+
         let (attempt, claim, answer) = new_attempt();
         let keep_alive = is_call.then(|| self.requester.keep_alive(&member, class));
         let dial = Dial { to, attempt, keep_alive, transfer: self.transfer.clone() };

@@ -43,7 +43,8 @@ impl RunningCalls {
     /// Waits for the calls that have begun so far. Returns how many had begun since the node started.
     pub(crate) async fn finished(&self) -> u64 {
         // A handler must not wait for itself.
-        let (begun, own) = (self.0.borrow().begun, usize::from(CallScope::is_entered()));
+        let begun = self.0.borrow().begun;
+        let own = usize::from(CallScope::is_entered());
         // Cannot fail, because `self` holds the sender.
         let _ = self
             .0

@@ -106,7 +106,8 @@ impl Offer {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (kept, to) = (self.kept.clone(), self.to);
+        let kept = self.kept.clone();
+        let to = self.to;
         let is_surplus = async {
             sleep(SURPLUS_TIME).await;
             if kept.lock().get(&to).is_none_or(|idle| idle.len() <= idle_max) {

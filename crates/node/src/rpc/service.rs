@@ -142,7 +142,8 @@ impl Services {
         let permit = Arc::clone(&self.tasks).acquire_owned().await.ok()?;
         // A task that a hung runtime never starts must not keep the request in memory.
         let call = Arc::new(call);
-        let (services, pending) = (self.clone(), Arc::downgrade(&call));
+        let services = self.clone();
+        let pending = Arc::downgrade(&call);
         let handler = async move {
             let _permit = permit;
             let call = Arc::unwrap_or_clone(pending.upgrade()?);

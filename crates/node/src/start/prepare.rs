@@ -84,6 +84,7 @@ impl Builder {
             Some(file) => file.read(&self.cluster, &name, self.takeover_note.as_deref()).await?,
             None => Saved::default(),
         };
+
         let will = Will::new(name.id(), process.secret);
         let life = first_life(&will, process.generation, &saved)?;
 
@@ -95,6 +96,7 @@ impl Builder {
         if state_file.is_some() {
             saved.restore(&mut engine, clock.now(), &keys);
         }
+
         let store = self.store(&name, life, process.seed, clock.now())?;
         Ok(Prepared {
             settings: self,
@@ -142,7 +144,8 @@ impl Builder {
         let seeds = self.find_seeds(of_ticket).await?;
         let keys = self.keys.list(ticket).await?;
 
-        let (bound, all_seeds) = (transport.bound, seeds.all());
+        let bound = transport.bound;
+        let all_seeds = seeds.all();
         let (address, origin) =
             advertise::choose(self.advertise.as_deref(), bound, &all_seeds).await?;
         let is_loopback = [bound, address].iter().all(|address| address.ip().is_loopback());
@@ -198,7 +201,8 @@ impl Builder {
         seed: u64,
         now: Time,
     ) -> Result<Box<Engine>, NodeError> {
-        let (config, settings) = (self.config.clone(), self.engine_settings.clone());
+        let config = self.config.clone();
+        let settings = self.engine_settings.clone();
         let mut engine = Box::new(Engine::with_settings(config, settings, identity, seed, now)?);
         engine.set_load(self.load);
         if self.will != Some(false) {

@@ -44,7 +44,8 @@ impl Store {
     }
 
     async fn lacks_entries_of(self, peer: Member) -> Option<String> {
-        let (name, replies_by) = (peer.name(), Instant::now() + REPLY_TIME);
+        let name = peer.name();
+        let replies_by = Instant::now() + REPLY_TIME;
         let Some(mut reply) = self.compare_with(&peer, FIRST_SYMBOLS, replies_by).await else {
             return Some(format!("{name} does not answer over TCP"));
         };
@@ -66,7 +67,8 @@ impl Store {
     pub(super) async fn has_all_of_peers(&self) -> bool {
         let mut comparisons = JoinSet::new();
         for peer in self.nearest_peers().into_iter().take(PEERS) {
-            let (store, replies_by) = (self.clone(), Instant::now() + REPLY_TIME);
+            let store = self.clone();
+            let replies_by = Instant::now() + REPLY_TIME;
             comparisons
                 .spawn(async move { store.compare_with(&peer, FIRST_SYMBOLS, replies_by).await });
         }

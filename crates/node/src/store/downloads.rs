@@ -90,13 +90,16 @@ impl Download {
     }
 
     fn add_to(&mut self, transfer: &mut Option<Progress>) {
-        let (began, updated, bytes) = (self.began, Instant::now(), self.meter.received_bytes());
+        let began = self.began;
+        let updated = Instant::now();
+        let bytes = self.meter.received_bytes();
         let is_slow = self.is_slow();
         let progress =
             transfer.get_or_insert(Progress { began, updated, received_bytes: 0, is_slow });
         let added = bytes - std::mem::replace(&mut self.counted_bytes, bytes);
         progress.received_bytes = progress.received_bytes.saturating_add(added);
-        (progress.updated, progress.is_slow) = (updated, is_slow);
+        progress.updated = updated;
+        progress.is_slow = is_slow;
     }
 }
 
@@ -108,7 +111,8 @@ impl Progress {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kib, time) = (self.received_bytes / 1_024, rough_duration(self.duration()));
+        let kib = self.received_bytes / 1_024;
+        let time = rough_duration(self.duration());
         write!(f, "it is still receiving keys and shared maps: {kib} KiB in {time} so far")
     }
 }

@@ -60,7 +60,8 @@ impl Store {
     /// Waits for up to one period until the responsive peers have confirmed this node's recent keys. Returns false if
     /// any live peer has not. Older keys need no confirmation, so that a silent peer does not delay every leave.
     async fn flush_keys(&self) -> bool {
-        let (shared, now) = (&self.inner.shared, self.inner.clock.now());
+        let shared = &self.inner.shared;
+        let now = self.inner.clock.now();
         let period = shared.report.load().parameters.period;
         let since = Time::from_micros(self.inner.spreading_since_us.load(Ordering::Relaxed));
         let is_old = now.since(since) >= SPREAD_TIME_MIN.max(period * SPREAD_PERIODS);
@@ -119,7 +120,8 @@ impl Store {
     /// The live peers, in an order that differs between members, so that those that leave together choose different ones.
     pub(super) fn nearest_peers(&self) -> Vec<Member> {
         let own = self.lock().owner().member.as_u64();
-        let (mut peers, members) = (self.live_peers(), self.inner.shared.members());
+        let mut peers = self.live_peers();
+        let members = self.inner.shared.members();
         // A session ends with its agent, so it holds no independent copy.
         peers.retain(|peer| !members.is_session(peer));
         sort_by_key(&mut peers, |peer| {
@@ -137,7 +139,8 @@ impl Store {
         page_bytes: usize,
     ) {
         let Some(hand_over) = hand_over else { return };
-        let (mut transfers, mut done) = (JoinSet::new(), 0);
+        let mut transfers = JoinSet::new();
+        let mut done = 0;
         let mut peers = self.nearest_peers().into_iter();
         while done < needed {
             for peer in peers.by_ref().take(asked - done - transfers.len()) {
@@ -156,13 +159,16 @@ impl Store {
         mut page_bytes: usize,
     ) -> bool {
         let shared = &self.inner.shared;
-        let (mut next, mut has_compared) = (Some(self.lock().comparison()), false);
+        let mut next = Some(self.lock().comparison());
+        let mut has_compared = false;
         while let Some(request) = next.clone() {
             let member = shared.member(peer.name().as_str());
             if !shared.is_running() || member.is_none_or(|member| !member.is_live()) {
                 return false;
             }
-            let (sent, is_page) = (Instant::now(), !request.updates.is_empty());
+
+            let sent = Instant::now();
+            let is_page = !request.updates.is_empty();
             match self.ask(peer.id(), request).await {
                 Some(reply) if !std::mem::replace(&mut has_compared, true) => {
                     let mut store = self.lock();

@@ -216,7 +216,8 @@ impl Store {
     ) -> Result<R, Error> {
         self.check_running()?;
         self.change_and_send(|store| {
-            let (before, is_awaited) = (own_revision(store), batch.has_application_keys());
+            let before = own_revision(store);
+            let is_awaited = batch.has_application_keys();
             let result = write(store, batch)?;
             let revision = own_revision(store);
             if is_awaited && revision != before {
@@ -299,7 +300,8 @@ impl Store {
     }
 
     fn unconfirmed(&self, revision: u64) -> Vec<Name> {
-        let (peers, store) = (self.live_peers(), self.lock());
+        let peers = self.live_peers();
+        let store = self.lock();
         let unconfirmed = peers.iter().filter(|peer| !store.has_confirmed(process(peer), revision));
         unconfirmed.map(|peer| peer.name().clone()).collect()
     }

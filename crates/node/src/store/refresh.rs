@@ -26,7 +26,8 @@ impl Store {
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
         let mut missing: BTreeSet<Name> =
             self.live_peers().iter().map(|it| it.name().clone()).collect();
-        let (mut requests, turns) = (JoinSet::new(), Arc::new(Semaphore::new(REQUESTS_MAX)));
+        let mut requests = JoinSet::new();
+        let turns = Arc::new(Semaphore::new(REQUESTS_MAX));
         for name in &missing {
             requests.spawn(self.clone().refresh_member(name.clone(), Arc::clone(&turns)));
         }

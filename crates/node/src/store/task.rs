@@ -43,11 +43,15 @@ impl StoreTask {
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
         let maps = self.shared.problems.reporter();
-        let (lagging, mut pause) = (self.shared.problems.reporter(), CHECK_INTERVAL);
-        let (mut ready_since, mut catching_up_since) = (None, None);
+        let lagging = self.shared.problems.reporter();
+        let mut pause = CHECK_INTERVAL;
+        let mut ready_since = None;
+        let mut catching_up_since = None;
         let mut followed = None;
+
         loop {
-            let (due, latest) = (self.store.lock().poll_timeout(), Instant::now() + pause);
+            let due = self.store.lock().poll_timeout();
+            let latest = Instant::now() + pause;
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
             let now = || self.store.inner.clock.now();
             tokio::select! {
@@ -73,11 +77,13 @@ impl StoreTask {
                 () = self.store.inner.work.notified() => {}
                 () = sleep_until(due) => {}
             }
+
             self.follow_instance();
             if self.store.is_provisional() && self.shared.knows_other_host() {
                 self.store.catch_up();
             }
             self.follow_hosts(&mut followed);
+
             let now = self.store.change(|store| {
                 let now = self.store.set_time(store);
                 store.tick(now);
@@ -85,11 +91,13 @@ impl StoreTask {
             });
             self.send();
             maps.set(self.full_maps());
+
             let lag = self.store.lock().lag(now);
             let has_caught_up = self.store.lock().has_caught_up();
             if !has_caught_up && self.shared.is_ready() {
                 self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
             }
+
             // An isolated node reports that as its problem, and cannot know whether any keys differ.
             let is_catching_up = !has_caught_up
                 && !self.shared.report.load().isolated
@@ -97,6 +105,7 @@ impl StoreTask {
             catching_up_since =
                 is_catching_up.then(|| catching_up_since.unwrap_or_else(Instant::now));
             let catching_up = catching_up_since.map_or(Duration::ZERO, |since| since.elapsed());
+
             let progress = self.store.downloads().progress();
             let is_fetching = progress.is_some() || !self.requests.is_empty();
             let may_lack_keys = !has_caught_up || self.store.is_provisional();
@@ -171,7 +180,8 @@ impl StoreTask {
                     }
                 }
                 Output::Ask(peer, message) => {
-                    let (store, meter) = (self.store.clone(), self.store.downloads().begin(peer));
+                    let store = self.store.clone();
+                    let meter = self.store.downloads().begin(peer);
                     self.requests.spawn(async move {
                         (peer, store.ask_metered(peer, message, meter).await)
                     });

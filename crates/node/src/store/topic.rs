@@ -30,7 +30,8 @@ impl Store {
     #[doc(hidden)]
     pub async fn confirm_message(&self, is_peer: impl Fn(&Member) -> bool) -> bool {
         let revision = self.lock().message_revision();
-        let (mut ask_at, mut pause) = (Instant::now(), LOOK_INTERVAL);
+        let mut ask_at = Instant::now();
+        let mut pause = LOOK_INTERVAL;
         loop {
             let mut peers = self.live_peers();
             peers.retain(&is_peer);

@@ -136,6 +136,7 @@ impl Answers {
         let Ok(reading) = self.room.reading.try_acquire() else {
             return self.refuse_unread(connection).await;
         };
+
         let mut head = [0; REQUEST_HEAD_BYTES];
         if !connection.read_exact(&mut head).await? {
             return Ok(Next::Close);
@@ -144,6 +145,7 @@ impl Answers {
         if cluster != self.cluster {
             return Ok(Next::Close);
         }
+
         let units = length.min(MAX_REQUEST_BYTES).div_ceil(READING_UNIT_BYTES) as u32;
         let large = (length > LARGE_BYTES).then(|| self.room.reading_large.try_acquire_many(units));
         let Ok(large) = large.transpose() else { return self.refuse_unread(connection).await };
@@ -152,6 +154,7 @@ impl Answers {
             return Ok(Will::decode_request(&bytes).map_or(Next::Close, Next::Will));
         };
         drop((bytes, large));
+
         connection.meter().set_patience(match request {
             Request::Store(_) if !header.is_inspection => limit * SENDER_PATIENCE,
             _ if began.elapsed() >= limit => return Ok(Next::Close),
@@ -168,6 +171,7 @@ impl Answers {
             && matches!(&request, Request::Call { service, .. } if service != PING_SERVICE);
         let is_banned = is_application_call
             && header.caller.as_ref().is_some_and(|it| self.shared.is_banned(it));
+
         let take_slot = || self.room.answering[class].try_take(lane, class.weight(&request));
         let slot = (!is_for_another && !is_banned).then(take_slot).flatten();
         // Until the reply is written.
@@ -195,6 +199,7 @@ impl Answers {
             Reply::Refused(refusal) if is_current => (CALL_FAILURE_BIT, encode_refusal(&refusal)),
             _ => return Ok(Next::Close),
         };
+
         let idle = self.room.idle[class].try_acquire().ok().filter(|_| !is_for_another);
         let stays_open = if idle.is_some() && is_current { STAYS_OPEN_BIT } else { 0 };
         request::write_reply(connection, failed | stays_open, &reply).await?;

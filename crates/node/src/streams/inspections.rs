@@ -61,7 +61,8 @@ impl Inspections {
         history: Option<String>,
     ) -> Option<Vec<u8>> {
         sleep_until(self.take_turn(members + history.as_ref().map_or(0, |_| HISTORY_WEIGHT))).await;
-        let (node, name) = (self.node.get()?.upgrade()?, name.clone());
+        let node = self.node.get()?.upgrade()?;
+        let name = name.clone();
         let Some(member) = history else { return Some(details::reply(&node, &name, None)) };
         // This task may share its thread with the protocol.
         let reply = move || details::reply(&node, &name, Some(HistoryDocument::of(&node, &member)));

@@ -115,8 +115,10 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         transport: &T,
         extra: usize,
     ) -> bool {
-        let (to_driver, limits) = (self.to_driver.clone(), self.limits);
-        let (connect, began) = (self.dial(open.to, keys, transport), Instant::now());
+        let to_driver = self.to_driver.clone();
+        let limits = self.limits;
+        let connect = self.dial(open.to, keys, transport);
+        let began = Instant::now();
         let run = async move {
             let task = StreamTask::new(open.id, Some(open.to), to_driver.clone());
             let outcome = match connect.await {
@@ -150,13 +152,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         incoming: impl Future<Output = io::Result<S>> + Send + 'static,
         keys: StreamKeys,
     ) -> bool {
-        let (to_driver, dial) = (self.to_driver.clone(), self.limits.dial);
+        let to_driver = self.to_driver.clone();
+        let dial = self.limits.dial;
         let prove = |place: Place| async move {
             let accept = async {
                 let mut connection = Connection::accept(&keys, incoming.await?).await?;
                 let first = connection.first_bytes().await?;
                 Ok((first, connection))
             };
+
             let accepted = match timeout(dial, accept).await {
                 Ok(Ok((first, connection))) if is_request(first) => {
                     StreamInput::Requested(connection)
@@ -168,18 +172,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
                     StreamInput::Rejected { from, error }
                 }
             };
+
             // Before the driver wakes up, so that it finds the room.
             drop(place);
             // Fails only if the driver has ended.
             let _ = to_driver.send(accepted);
         };
+
         reap(&mut self.proving);
         self.unproven.add(|place| self.proving.spawn(boxed(prove(place))))
     }
 
     /// Serves an accepted stream. Returns false if too many are open.
     pub(crate) fn serve(&mut self, id: StreamId, connection: Connection<S>) -> bool {
-        let (task, limits) = (StreamTask::new(id, None, self.to_driver.clone()), self.limits);
+        let task = StreamTask::new(id, None, self.to_driver.clone());
+        let limits = self.limits;
         // A short timeout for the first frame, so that silent connections do not keep others out.
         let task = async move { _ = task.run(connection, limits.dial, limits.total).await };
         spawn(&mut self.accepted, STREAMS_MAX, task)
@@ -217,8 +224,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         keys: StreamKeys,
         transport: &T,
     ) {
-        let (to, class, to_driver) = (dial.to.address, dial.to.class, self.to_driver.clone());
-        let (connect, began) = (self.dial(to, keys, transport), Instant::now());
+        let to = dial.to.address;
+        let class = dial.to.class;
+        let to_driver = self.to_driver.clone();
+        let connect = self.dial(to, keys, transport);
+        let began = Instant::now();
         // Fails only if the driver has ended.
         let report =
             move |outcome| _ = to_driver.send(StreamInput::Dialled(Dialled { to, began, outcome }));
@@ -233,7 +243,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
 
     /// Answers the requests of a member.
     pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Arc<Answers>) {
-        let (total, to_driver) = (self.limits.total, self.to_driver.clone());
+        let total = self.limits.total;
+        let to_driver = self.to_driver.clone();
         reap(&mut self.answered);
         self.answered.spawn(boxed(async move {
             if let Some((will, connection)) = answers.answer_all(connection, total).await {
@@ -305,7 +316,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
     /// Carries frames until the driver closes the stream. `first` is the timeout for the peer's
     /// first frame, `total` that for the whole stream.
     async fn run(mut self, mut stream: Connection<S>, first: Duration, total: Duration) -> Outcome {
-        let (deadline, mut largest_bytes) = (Instant::now() + total, 0);
+        let deadline = Instant::now() + total;
+        let mut largest_bytes = 0;
+
         match timeout_at(deadline, self.carry_frames(&mut stream, first, &mut largest_bytes)).await
         {
             Ok(Ok(())) => {
@@ -356,7 +369,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
                     } else {
                         read_frame(stream).await?
                     };
-                    (is_first, *largest_bytes) = (false, frame.len().max(*largest_bytes));
+                    is_first = false;
+                    *largest_bytes = frame.len().max(*largest_bytes);
                     self.request_step(|id, reply| StreamInput::Frame { id, frame, reply }).await
                 }
                 StreamStep::Close => return Ok(()),

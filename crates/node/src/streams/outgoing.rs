@@ -70,8 +70,10 @@ impl Outgoing {
     ) where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let (Dial { to, mut attempt, keep_alive, transfer }, began) = (dial, Instant::now());
+        let Dial { to, mut attempt, keep_alive, transfer } = dial;
+        let began = Instant::now();
         let is_call = keep_alive.is_some();
+
         // A call's connection goes on opening, or callers with short deadlines would never get one.
         let grace = async {
             if is_call {
@@ -93,15 +95,18 @@ impl Outgoing {
             }
         };
         attempt.slot.record_connect(connect_time);
+
         if !attempt.claim() {
             let Some(keep_alive) = &keep_alive else { return };
-            (attempt.request, attempt.is_ping) = (keep_alive.ping.clone(), true);
+            attempt.request = keep_alive.ping.clone();
+            attempt.is_ping = true;
         }
         if let Some(meter) = transfer {
             let is_upload = attempt.request.len() > UPLOAD_BYTES;
             meter.set_patience(self.limit * if is_upload { SENDER_PATIENCE } else { 1 });
             connection.set_meter(meter);
         }
+
         let mut carrier = Carrier {
             outgoing: self,
             connection,
@@ -125,6 +130,7 @@ impl Outgoing {
             }
             _ => report(Outcome::Opened { largest_bytes: 0 }),
         }
+
         match keep_alive {
             Some(keep_alive) => carrier.carry_calls(attempt, reply, keep_alive).await,
             None => carrier.finish(attempt, reply),
@@ -154,7 +160,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
     ) {
         let mut predecessor = keep_alive.predecessor.take();
         keep_alive.has_impatient_callers |= predecessor.is_none() && attempt.reply.is_closed();
-        let (replaced, mut has_successor) = (Arc::new(Notify::new()), false);
+        let replaced = Arc::new(Notify::new());
+        let mut has_successor = false;
+
         while self.is_promised || matches!(reply, Ok(Reply::Body(_) | Reply::Failure(_))) {
             // Before the reply, so that the caller's next request finds the connection.
             let mut offer = self.outgoing.kept.offer(self.to, self.is_promised);
@@ -162,28 +170,34 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
             if let Some(predecessor) = predecessor.take().filter(|_| self.is_promised) {
                 predecessor.notify_one();
             }
+
             attempt = loop {
                 let end = self.opened + CALLER_TIME;
                 let retired = async { _ = timeout_at(end, replaced.notified()).await };
-                let (room, idle_max) = (&self.outgoing.room, keep_alive.idle_max());
+                let room = &self.outgoing.room;
+                let idle_max = keep_alive.idle_max();
                 match offer.next_attempt(&mut self.connection, retired, room, idle_max).await {
                     Some(next) if next.claim() => break next,
                     Some(_withdrawn) => offer = self.outgoing.kept.offer(self.to, self.is_promised),
                     None => return,
                 }
             };
+
             if !has_successor && self.is_promised && self.opened.elapsed() >= REPLACEMENT_AGE {
                 has_successor = keep_alive.open_successor(self.to, &replaced);
             }
             reply = self.ask(&mut attempt).await;
         }
+
         self.finish(attempt, reply);
     }
 
     /// Sends a request, reads its reply, and tells the request's lane how that went.
     async fn ask(&mut self, attempt: &mut Attempt) -> Result<Reply, Unanswered> {
-        let (sent, limit) = (Instant::now(), self.outgoing.limit);
-        let (request, late_answer_time) = (attempt.request.clone(), self.late_answer_time);
+        let sent = Instant::now();
+        let limit = self.outgoing.limit;
+        let request = attempt.request.clone();
+        let late_answer_time = self.late_answer_time;
         let grace = async { sleep(late_answer_time).await };
         let meter = self.connection.meter().clone();
         let answer = tokio::select! {
@@ -195,7 +209,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Carrier<S> {
             () = abandoned(attempt, Stage::Answer, grace) => Err(Unanswered::Abandoned),
         };
         self.is_promised = matches!(answer, Ok((_, true)));
-        let (reply, time) = (answer.map(|(reply, _)| reply), sent.elapsed());
+        let reply = answer.map(|(reply, _)| reply);
+        let time = sent.elapsed();
         match &reply {
             Ok(Reply::Refused(_) | Reply::Failure(CallFailure::UnknownService)) => {
                 attempt.slot.record_end(false, None);

@@ -46,14 +46,16 @@ impl Unproven {
     pub(crate) fn full_until(&mut self) -> Option<Instant> {
         self.connections.retain(|entry| entry.place.strong_count() > 0);
         let oldest = self.connections.front().filter(|_| self.connections.len() >= UNPROVEN_MAX)?;
-        let (now, until) = (Instant::now(), oldest.accepted + self.grace);
+        let now = Instant::now();
+        let until = oldest.accepted + self.grace;
         (now < until && self.flood_ends.is_none_or(|end| end <= now)).then_some(until)
     }
 
     /// Adds a connection, whose task `spawn` starts. Returns true if another one was closed for it.
     pub(crate) fn add(&mut self, spawn: impl FnOnce(Place) -> AbortHandle) -> bool {
         self.connections.retain(|entry| entry.place.strong_count() > 0);
-        let (now, is_full) = (Instant::now(), self.connections.len() >= UNPROVEN_MAX);
+        let now = Instant::now();
+        let is_full = self.connections.len() >= UNPROVEN_MAX;
         if is_full && let Some(oldest) = self.connections.pop_front() {
             oldest.task.abort();
             self.flood_ends = Some(now + self.grace);

@@ -56,7 +56,8 @@ fn end_of(secret: &str) -> &str {
 /// Replaces everything that has the form of an encryption key or of a ticket, unless it was [spared](spare).
 #[doc(hidden)]
 pub fn redact(text: &str) -> Cow<'_, str> {
-    let (mut redacted, mut copied) = (String::new(), 0);
+    let mut redacted = String::new();
+    let mut copied = 0;
     for secret in secrets(text).filter(|word| !spared().contains(end_of(&text[word.clone()]))) {
         redacted.extend([&text[copied..secret.start], REPLACEMENT]);
         copied = secret.end;

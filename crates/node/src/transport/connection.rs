@@ -177,11 +177,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // A plain frame begins with its length, whose first byte is 0.
         let mut preamble = [0; PREAMBLE_BYTES];
         stream.read_exact(&mut preamble).await?;
+
         let is_plain = preamble[0] == 0 || is_request(preamble);
         if is_plain && keys.keyring.accepts_plain() {
             let opened = preamble.to_vec();
             return Ok(Connection { opened, ..Connection::new(stream, None, own_keys) });
         }
+
         let mismatch = |theirs| ConnectionError::Keys(KeyMismatch { own: own_keys, theirs });
         let error = match Preamble::decode(preamble) {
             Some(Preamble::Handshake(key)) => {
@@ -196,6 +198,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             _ if is_plain => mismatch(KeyIds::PLAIN),
             _ => return Err(ConnectionError::OtherProtocol),
         };
+
         stream.write_all(&refusal(own_keys)).await?;
         linger(stream).await;
         Err(error)

@@ -65,8 +65,10 @@ impl Meter {
 
     /// Awaits `future` for `limit`, and beyond that until the connection stalls.
     pub(crate) async fn timeout<F: Future>(&self, limit: Duration, future: F) -> Option<F::Output> {
-        let (began, mut future) = (Instant::now(), pin!(future));
-        let (mut deadline, mut permit) = (began + limit, None);
+        let began = Instant::now();
+        let mut future = pin!(future);
+        let mut deadline = began + limit;
+        let mut permit = None;
         loop {
             if let Ok(output) = timeout_at(deadline, future.as_mut()).await {
                 return Some(output);
@@ -83,7 +85,8 @@ impl Meter {
         state.received_bytes = state.received_bytes.saturating_add(received_bytes);
         state.bytes_since_progress += received_bytes + sent_bytes;
         if state.bytes_since_progress >= PROGRESS_BYTES {
-            (state.bytes_since_progress, state.last_progress) = (0, Some(Instant::now()));
+            state.bytes_since_progress = 0;
+            state.last_progress = Some(Instant::now());
         }
     }
 

@@ -44,7 +44,8 @@ pub(super) fn is_refused(
         let socket = UdpSocket::from_std(socket?)?;
         socket.send(&[]).await?;
         socket.peek_sender().await?;
-        let (socket, mut buffer) = (socket.into_std()?, vec![0; usize::from(u16::MAX)]);
+        let socket = socket.into_std()?;
+        let mut buffer = vec![0; usize::from(u16::MAX)];
         for _ in 0..DIVERTED_MAX {
             let Ok((length, from)) = socket.recv_from(&mut buffer) else { break };
             diverted.push(Ok((buffer[..length].to_vec(), from)));
@@ -96,7 +97,8 @@ fn bind_beside(
     own: &net::UdpSocket,
     set_sharing: fn(&Socket, bool) -> io::Result<()>,
 ) -> io::Result<net::UdpSocket> {
-    let (local, own) = (own.local_addr()?, SockRef::from(own));
+    let local = own.local_addr()?;
+    let own = SockRef::from(own);
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     set_sharing(&socket, true)?;
     set_sharing(&own, true)?;

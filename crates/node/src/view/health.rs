@@ -87,7 +87,8 @@ pub struct LinkView {
 impl HealthView {
     /// Returns the cluster's current health, as seen by `node`.
     pub fn of(node: &Node) -> HealthView {
-        let (health, members) = (node.health(), node.members());
+        let health = node.health();
+        let members = node.members();
         let Condition { local_health, warning, ready, .. } = node.condition();
         let contacts = ContactView::all(node, &members);
         let degrading = contacts.iter().filter(|contact| contact.warning >= DEGRADING);
@@ -134,7 +135,8 @@ fn milliseconds(time: Duration) -> f64 {
 impl ContactView {
     /// Returns the load, health and link quality of each live member that `node` has recently heard from.
     pub fn all(node: &Node, members: &Members) -> Vec<ContactView> {
-        let (now, contacts) = (node.now(), node.contacts());
+        let now = node.now();
+        let contacts = node.contacts();
         let of = |member: &Member| {
             let contact = contacts.get(member.id())?;
             Some(ContactView {

@@ -288,7 +288,8 @@ impl MemberView {
     /// For each event, returns the affected member's state at the time of the event. Skips events that do not concern a
     /// member.
     pub fn of_events(node: &Node, events: &[Event]) -> Vec<MemberView> {
-        let (listing, now) = (node.listing(), node.now());
+        let listing = node.listing();
+        let now = node.now();
         let names = Names::listed(&listing);
         let about = events.iter().filter_map(Event::member);
         about.map(|member| MemberView::new(member, &names, now)).collect()

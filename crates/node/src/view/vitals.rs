@@ -22,7 +22,8 @@ pub struct VitalsView {
 impl VitalsView {
     /// The vitals of `node` itself and of the alive members that have reported theirs to it, by name.
     pub fn all(node: &Node) -> BTreeMap<String, VitalsView> {
-        let (members, contacts) = (node.members(), node.contacts());
+        let members = node.members();
+        let contacts = node.contacts();
         let of = |member: &Member| {
             let contact = contacts.get(member.id()).filter(|_| member.status() == Status::Alive)?;
             let uptime = contact.uptime? + node.elapsed(contact.heard);

@@ -1,29 +1,22 @@
 //! Reachability: members that this node cannot reach though others can, and what others report.
 //!
 //! ```text
-//!   pings lost, and others vouch ──> the link is measured (observers/measurement.rs)
-//!     good ──> reachable                │ bad
-//!      ^                                v
-//!      └── measured again ────── unreachable from here: gets no work from here
-//!                                       │ still so after 15 T
-//!                                       v
-//!                        reported in this node's attributes ──> partially reachable, in every view
+//!   a bad link ── still bad after 15 T ──┬─> reported in this node's attributes ──> partially reachable, in every view
+//!   the overdue silence of a subject ────┘
 //!   isolated for the detection time ──> all members are unreachable from here, each until its own ack
 //! ```
-//! A member for which nobody vouches either becomes unreachable in `observers/silence.rs`.
+//! `link_state.rs` says when a single link becomes unreachable, and when that ends.
 //!
 //! None of this is a status, and no member fails for it: a member that others reach is alive.
 //!
 //! The report is an attribute of the observer, because the member would have to refute a claim although
 //! it is not at fault.
-//!
-//! Only the member's own acks make it reachable again. The mark also ends if the member restarts or is declared failed,
-//! and if the cluster's detector settings change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 
+use super::link_state::LinkState;
 use super::observers::timing::RECHECKS_PER_PERIOD;
 use super::record::{MemberRecord, Records};
 use crate::detector::{Conclusion, FailureDetector};
@@ -123,8 +116,13 @@ impl FailureDetector {
         self.reach.alone || self.records.get(id).is_unreachable()
     }
 
+    /// Applies a transition that may make a member reachable or unreachable.
+    pub(super) fn change_link(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
+        self.change_reach(id, |records| records.change_state(id, transition));
+    }
+
     /// Changes the record of a member, and tells the engine if it became reachable or unreachable.
-    pub(super) fn change_reach(&mut self, id: MemberId, change: impl FnOnce(&mut Records)) {
+    fn change_reach(&mut self, id: MemberId, change: impl FnOnce(&mut Records)) {
         let was_unreachable = self.is_unreachable(id);
         change(&mut self.records);
         match (was_unreachable, self.is_unreachable(id)) {
@@ -141,7 +139,7 @@ impl FailureDetector {
         if silent
             && !self.is_behind_full_queue(cx, id)
             && self.may_accuse(cx)
-            && self.records.get(id).measured <= Some(lately)
+            && self.records.state(id).measured() <= Some(lately)
         {
             self.measure_own_link(cx, id);
         }
@@ -149,7 +147,7 @@ impl FailureDetector {
 
     /// A member answered. If its link was bad, the link is measured again.
     pub(super) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        if self.records.get(id).bad_link_since.is_some() {
+        if self.records.state(id).is_bad() {
             self.measure_own_link(cx, id);
         }
     }
@@ -208,8 +206,7 @@ impl FailureDetector {
         let due = cx.now - self.timing.link_test_cooldown();
         // The fault may have ended during the last measurement, or that measurement was cut short.
         let wanted = self.records.select(|record| {
-            record.bad_link_since.is_some()
-                && (record.link.answers() || record.measured <= Some(due))
+            record.state.is_bad() && (record.link.answers() || record.state.measured() <= Some(due))
         });
         for id in wanted {
             self.measure_own_link(cx, id);
@@ -224,7 +221,7 @@ impl FailureDetector {
         let subjects = self.watch.subjects.iter().copied();
         let silent = subjects.filter(|id| self.records.get(*id).is_overdue()).collect();
         let lasting = cx.now - cx.config.period * REPORT_AFTER;
-        let bad = self.records.iter().filter_map(|(id, it)| Some((it.bad_link_since?, id)));
+        let bad = self.records.iter().filter_map(|(id, it)| Some((it.state.bad_since()?, id)));
         let mut bad = Vec::from_iter(bad.filter(|(since, _)| *since <= lasting));
         for id in self.silent_reporters(cx) {
             if bad.iter().all(|(_, listed)| *listed != id) {

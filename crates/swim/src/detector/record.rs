@@ -16,6 +16,7 @@ use headcount_heartbeat::{LinkCondition, LinkMeter};
 use headcount_state::{MemberId, Status, Time};
 
 use super::link::{Answer, LinkRecord};
+use super::link_state::LinkState;
 use super::observers::investigation::Investigation;
 use super::verification::Verification;
 use crate::config::Config;
@@ -34,34 +35,6 @@ pub(super) enum Inquiry {
     Verifying(Verification),
 }
 
-/// Pings without an ack or a vouch.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Silence {
-    /// When the first of them was sent.
-    pub(super) since: Time,
-    pub(super) next_ping: Time,
-    /// Periods in which the member was due for another ping. A process that was paused has not had them.
-    pub(super) periods_overdue: u8,
-    /// A sweep is trying the link. Only the member's own ack ends such a silence, and it starts no investigation.
-    pub(super) is_swept: bool,
-}
-
-impl Silence {
-    pub(super) fn new(since: Time, next_ping: Time) -> Silence {
-        Silence { since, next_ping, periods_overdue: 0, is_swept: false }
-    }
-}
-
-/// What the measurements of a bad link have found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LinkFault {
-    /// No ack arrived in the measurement that marked the link.
-    Cut,
-    Loss,
-    /// The latest measurement got so few acks that five acks in the next one may be luck.
-    HeavyLoss,
-}
-
 /// The last query of another member about this one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastQuery {
@@ -78,39 +51,30 @@ pub(super) struct LastQuery {
 pub(super) struct MemberRecord {
     /// Latency, loss, the last ack and the state of the port.
     pub(super) link: LinkRecord,
-    pub(super) silence: Option<Silence>,
+    /// Whether the member is reachable over that link.
+    pub(super) state: LinkState,
     pub(super) last_query: Option<LastQuery>,
     /// When the last link test of the member began, here or elsewhere.
     pub(super) tested: Option<Time>,
-    /// When this node last began to measure its own link to the member.
-    pub(super) measured: Option<Time>,
-    /// The last measurement lost most pings. The fault may be at either end.
-    pub(super) is_lossy: bool,
-    /// Since when these measurements have found the link bad.
-    pub(super) bad_link_since: Option<Time>,
-    /// Applies only while the link is bad.
-    pub(super) fault: LinkFault,
     /// Until then this node would see the process end, because it keeps its will.
     pub(super) will_until: Time,
     /// The inquiry, and when its next step is due.
     inquiry: Option<(Time, Box<Inquiry>)>,
-    /// The silence has lasted so long that only the member's own ack ends it.
-    is_overdue: bool,
 }
 
 impl MemberRecord {
     /// Whether the member gets no work from this node.
     pub(super) fn is_unreachable(&self) -> bool {
-        self.is_overdue || self.bad_link_since.is_some()
+        self.state.is_unreachable()
     }
 
     pub(super) fn is_overdue(&self) -> bool {
-        self.is_overdue
+        self.state.is_overdue()
     }
 
     /// Whether the member has missed its last ping, and nobody has vouched for it since.
     pub(super) fn is_missed(&self) -> bool {
-        self.is_overdue || (self.silence.is_some() && self.link.has_missed_ping())
+        self.is_overdue() || (self.state.has_silence() && self.link.has_missed_ping())
     }
 
     pub(super) fn has_inquiry(&self) -> bool {
@@ -128,7 +92,7 @@ impl MemberRecord {
     }
 
     fn is_only_heard(&self, now: Time) -> bool {
-        let is_in_doubt = self.silence.is_some() || self.has_inquiry() || self.is_unreachable();
+        let is_in_doubt = self.state.has_silence() || self.has_inquiry() || self.is_unreachable();
         !is_in_doubt && self.will_until <= now
     }
 }
@@ -151,16 +115,11 @@ impl Records {
     pub(super) fn new(config: &Config) -> Records {
         let blank = MemberRecord {
             link: LinkRecord::new(config),
-            silence: None,
+            state: LinkState::new(),
             last_query: None,
             tested: None,
-            measured: None,
-            is_lossy: false,
-            bad_link_since: None,
-            fault: LinkFault::Loss,
             will_until: Time::ZERO,
             inquiry: None,
-            is_overdue: false,
         };
         let (records, due, pooled) = Default::default();
         Records { records, blank, due, overdue: 0, verifying: 0, pooled }
@@ -173,6 +132,10 @@ impl Records {
 
     pub(super) fn link(&self, id: MemberId) -> &LinkRecord {
         &self.get(id).link
+    }
+
+    pub(super) fn state(&self, id: MemberId) -> &LinkState {
+        &self.get(id).state
     }
 
     pub(super) fn known(&self, id: MemberId) -> Option<&MemberRecord> {
@@ -242,15 +205,18 @@ impl Records {
         self.overdue
     }
 
-    pub(super) fn set_overdue(&mut self, id: MemberId, is_overdue: bool) {
-        let was_overdue = std::mem::replace(&mut self.entry(id).is_overdue, is_overdue);
+    /// Applies a transition to the state of a link, and keeps the number of overdue members.
+    pub(super) fn change_state(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
+        let state = &mut self.entry(id).state;
+        let was_overdue = state.is_overdue();
+        transition(state);
+        let is_overdue = state.is_overdue();
         self.overdue = self.overdue + usize::from(is_overdue) - usize::from(was_overdue);
     }
 
     /// The member is unreachable until its next ack, and is due for a ping.
     pub(super) fn await_ack(&mut self, now: Time, id: MemberId) {
-        self.entry(id).silence = Some(Silence::new(now, now));
-        self.set_overdue(id, true);
+        self.change_state(id, |state| state.await_ack(now));
     }
 
     /// Starts or continues an inquiry, in place of any other about the member.
@@ -302,7 +268,7 @@ impl Records {
 impl LifeCycle for Records {
     fn forget(&mut self, id: MemberId) {
         self.close(id);
-        self.overdue -= usize::from(self.records.remove(&id).is_some_and(|it| it.is_overdue));
+        self.overdue -= usize::from(self.records.remove(&id).is_some_and(|it| it.is_overdue()));
     }
 
     fn member_changed(&mut self, change: &MemberChange) {
@@ -321,7 +287,7 @@ impl LifeCycle for Records {
     fn measure(&self, size: &mut Size) {
         size.bounded("investigations", self.due.len() - self.verifying, size.members_max);
         size.bounded("verifications", self.verifying, size.members_max);
-        let silent = || self.records.values().filter(|record| record.silence.is_some());
+        let silent = || self.records.values().filter(|record| record.state.has_silence());
         let unanswered = silent().filter(|record| record.link.acked.is_none()).count();
         size.bounded("silences", silent().count(), size.members_max);
         size.bounded("unanswered", unanswered, size.members_max);
@@ -346,7 +312,7 @@ mod tests {
             let (sent, took) = (Time::from_millis(number), Duration::ZERO);
             records.answered(id(number), Answer { sent, took, timeout: took, by_stream: false });
         }
-        records.set_overdue(id(0), true);
+        records.await_ack(Time::ZERO, id(0));
         records.trim(Time::ZERO);
         assert_eq!(
             [0, 1, 2].map(|number| records.known(id(number)).is_some()),

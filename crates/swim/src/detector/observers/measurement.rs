@@ -28,7 +28,7 @@ use super::link_test::send_repeated;
 use super::query::{QuerySender, opinion};
 use super::timing::OWN_LOSS_MAX;
 use crate::detector::FailureDetector;
-use crate::detector::record::LinkFault;
+use crate::detector::link_state::{LinkFault, LinkState};
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
@@ -75,6 +75,15 @@ impl Measurement {
     fn lost_since_first_ack(&self, before: Time) -> usize {
         let Some(first) = self.first_acked else { return 0 };
         self.unanswered.iter().filter(|at| (first..before).contains(at)).count()
+    }
+
+    /// What a failed measurement shows. `last_ack` is the latest answered ping of any purpose.
+    fn fault(&self, acks: u32, last_ack: Option<Time>) -> LinkFault {
+        match acks {
+            0 if last_ack < self.unanswered.first().copied() => LinkFault::Cut,
+            0..=HEAVY_LOSS_ACKS_MAX => LinkFault::HeavyLoss,
+            _ => LinkFault::Loss,
+        }
     }
 }
 
@@ -144,7 +153,7 @@ impl FailureDetector {
             return;
         }
         if !running {
-            self.records.entry(subject).measured = Some(cx.now);
+            self.records.entry(subject).state.measurement_began(cx.now);
         }
         let fresh = Measurement {
             life,
@@ -198,7 +207,7 @@ impl FailureDetector {
         measurement.first_acked.get_or_insert(sent);
         let lost_since = measurement.lost_since_first_ack(sent);
         if measurement.acked * 2 >= PINGS && (lost_since <= 1 || !self.needs_proof(subject)) {
-            self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
+            self.change_link(subject, LinkState::enough_acks);
         }
     }
 
@@ -242,7 +251,7 @@ impl FailureDetector {
         let last_ack = self.records.link(subject).acked;
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
-            let is_lossy = self.records.get(sender.id).is_lossy || own_loss > 0.5;
+            let is_lossy = self.records.state(sender.id).has_failed_measurement() || own_loss > 0.5;
             let vote = opinion(sender, finding, last_ack_age, false);
             send_repeated(cx, vote, is_lossy && sender.may_gossip);
         }
@@ -250,33 +259,16 @@ impl FailureDetector {
         if !is_valid {
             return;
         }
-        let is_dead = acks == 0 && last_ack < measurement.unanswered.first().copied();
-        let needs_proof = self.needs_proof(subject);
-        let record = self.records.entry(subject);
-        record.is_lossy = finding != Finding::Vouch;
-        // A cut that has healed may soon return, so the next measurement needs no pause.
-        let has_healed =
-            !record.is_lossy && measurement.unanswered.last() < measurement.first_acked.as_ref();
-        if record.fault == LinkFault::Cut && has_healed {
-            record.measured = None;
-        }
-        let earlier_fault = record.bad_link_since.map(|_| record.fault);
-        record.fault = match earlier_fault {
-            Some(LinkFault::Cut) => LinkFault::Cut,
-            None if is_dead => LinkFault::Cut,
-            _ if acks <= HEAVY_LOSS_ACKS_MAX && !is_dead => LinkFault::HeavyLoss,
-            _ => LinkFault::Loss,
-        };
+
         if finding == Finding::Vouch {
-            if !needs_proof {
-                self.change_reach(subject, |records| records.entry(subject).bad_link_since = None);
-            }
-        } else if (is_dead || self.reaches_others_well(subject))
-            && !self.is_behind_full_queue(cx, subject)
-        {
-            self.change_reach(subject, |records| {
-                records.entry(subject).bad_link_since.get_or_insert(cx.now);
-            });
+            let has_healed = measurement.unanswered.last() < measurement.first_acked.as_ref();
+            let needs_proof = self.needs_proof(subject);
+            self.change_link(subject, |state| state.measurement_passed(has_healed, needs_proof));
+        } else {
+            let fault = measurement.fault(acks, last_ack);
+            let is_to_blame = (fault == LinkFault::Cut || self.reaches_others_well(subject))
+                && !self.is_behind_full_queue(cx, subject);
+            self.change_link(subject, |state| state.measurement_failed(cx.now, fault, is_to_blame));
         }
         if finding == Finding::Confirm && self.watch.subjects.contains(&subject) {
             self.start_link_test(cx, subject, measurement.life);
@@ -292,7 +284,7 @@ impl FailureDetector {
 
     /// Whether five acks may be luck. If the other links are lossy too, no link could give a better proof.
     fn needs_proof(&self, subject: MemberId) -> bool {
-        self.records.get(subject).fault == LinkFault::HeavyLoss && self.reaches_others_well(subject)
+        self.records.state(subject).has_heavy_loss() && self.reaches_others_well(subject)
     }
 
     /// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links
@@ -304,7 +296,11 @@ impl FailureDetector {
     /// Whether this node's links work, apart from those that are known to be bad. Otherwise several bad links would
     /// hide each other.
     fn reaches_others_well(&self, subject: MemberId) -> bool {
-        let counts = |id: MemberId| !self.records.get(id).is_lossy && !self.is_unreachable(id);
+        let counts = |id: MemberId| {
+            id != subject
+                && !self.records.state(id).has_failed_measurement()
+                && !self.is_unreachable(id)
+        };
         let loss = self.own.loss_to(counts, GOOD_LINK_PINGS_MIN);
         loss.unwrap_or_else(|| self.own.loss_to_others(subject)) < OWN_LOSS_MAX
     }

@@ -119,13 +119,14 @@ impl FailureDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::detector::link_state::LinkFault;
     use crate::shared::fixture::{START, after, id, shared_state};
 
     #[test]
     fn searches_are_ten_periods_apart_only_while_members_keep_vouching() {
         let mut shared = shared_state(40);
         let mut detector = FailureDetector::new(&shared.config, START);
-        detector.records.entry(id(1)).bad_link_since = Some(START);
+        detector.records.entry(id(1)).state.measurement_failed(START, LinkFault::Loss, true);
         (0..2).for_each(|_| detector.records.entry(id(1)).link.unanswered());
         detector.note_neighbor(START, id(3), id(1), Finding::Vouch);
         let searches = (0..28).filter(|second: &u64| {

@@ -18,12 +18,9 @@ use headcount_state::{MemberId, Standing, Time};
 
 use super::timing::RECHECKS_PER_PERIOD;
 use crate::detector::FailureDetector;
-use crate::detector::record::{LinkFault, Silence};
+use crate::detector::link_state::LinkState;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
-
-/// Periods in which a silent member must have been due for another ping before it is unreachable.
-const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;
 
 /// Pings per period in the last detection time of a silence, while congestion control withholds the investigation's
 /// pings, queries and streams. A silence is evidence only if pings are sent.
@@ -46,15 +43,14 @@ impl FailureDetector {
     pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
         if cx.has_observers() && cx.table.is_peer(id) {
             let next_ping = cx.now + self.timing.detection_time;
-            let silence = Silence::new(cx.now, next_ping);
-            self.records.entry(id).silence.get_or_insert(silence);
+            self.records.entry(id).state.pinged(cx.now, next_ping);
         }
     }
 
     /// Another member has an ack. That does not make an unreachable member reachable from here.
     pub(in crate::detector) fn vouched(&mut self, id: MemberId) {
-        if let Some(record) = self.records.known_mut(id).filter(|record| !record.is_overdue()) {
-            record.silence.take_if(|silence| !silence.is_swept);
+        if let Some(record) = self.records.known_mut(id) {
+            record.state.vouched();
         }
     }
 
@@ -63,11 +59,11 @@ impl FailureDetector {
         self.own.record_ack(cx.now, &self.timing);
         self.remeasure_unreachable(cx, id);
         let Some(record) = self.records.known_mut(id) else { return };
-        record.silence = None;
         if !record.is_overdue() {
-            return;
+            return record.state.acked();
         }
-        self.change_reach(id, |records| records.set_overdue(id, false));
+
+        self.change_link(id, LinkState::acked);
         self.watch.healed = Some(cx.now);
         // The network may have healed for other members too. Those not pinged in this period are next.
         if self.watch.rechecks < RECHECKS_MAX {
@@ -97,8 +93,8 @@ impl FailureDetector {
     /// then find the heal.
     fn follow_cut_links(&mut self, now: Time) {
         let forgotten = self.records.select(|record| {
-            let is_cut = record.bad_link_since.is_some() && record.fault == LinkFault::Cut;
-            is_cut && record.silence.is_none() && record.link.acked < record.measured
+            let state = &record.state;
+            state.is_cut() && !state.has_silence() && record.link.acked < state.measured()
         });
         for id in forgotten
             .into_iter()
@@ -115,40 +111,37 @@ impl FailureDetector {
         {
             return;
         }
-        let overdue = self.records.iter_mut().filter(|(_, record)| record.is_overdue());
-        for silence in overdue.filter_map(|(_, record)| record.silence.as_mut()) {
-            silence.next_ping = silence.next_ping.min(cx.now);
+        for (_, record) in self.records.iter_mut() {
+            if record.is_overdue() && record.state.next_ping() > Some(cx.now) {
+                record.state.schedule_ping(cx.now);
+            }
         }
     }
 
     fn mark_overdue(&mut self, cx: &Context<'_>) {
         let mut overdue = Vec::new();
-        for (id, record) in self.records.iter_mut().filter(|(_, record)| !record.is_overdue()) {
-            let Some(silence) = &mut record.silence else { continue };
-            let silent_for = cx.now.since(silence.since);
-            let is_due = silent_for >= self.timing.detection_time;
-            silence.periods_overdue = silence.periods_overdue.saturating_add(is_due.into());
-            if silence.periods_overdue > RECHECKS_BEFORE_UNREACHABLE
-                && silent_for >= self.timing.unreachable()
-            {
-                // A sweep finds many members at once. If their pings stayed together, a heal would be found late.
-                if silence.is_swept {
-                    let periods =
-                        self.timing.detection_time.div_duration_f64(self.timing.period) as u32;
-                    silence.next_ping =
-                        cx.now + self.timing.period * (overdue.len() as u32 % periods.max(1));
-                }
-                overdue.push(id);
+        for (id, record) in self.records.iter_mut() {
+            if !record.state.count_period(cx.now, &self.timing) {
+                continue;
             }
+            // A sweep finds many members at once. If their pings stayed together, a heal would be found late.
+            if record.state.is_swept() {
+                let periods =
+                    self.timing.detection_time.div_duration_f64(self.timing.period) as u32;
+                let delay = self.timing.period * (overdue.len() as u32 % periods.max(1));
+                record.state.schedule_ping(cx.now + delay);
+            }
+            overdue.push(id);
         }
+
         for id in overdue {
-            self.change_reach(id, |records| records.set_overdue(id, true));
+            self.change_link(id, LinkState::become_overdue);
         }
     }
 
     /// Pings up to `count` silent members that are due by this time, the most overdue first.
     pub(in crate::detector) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
-        let silent = self.records.iter().filter_map(|(id, it)| Some((it.silence?.next_ping, id)));
+        let silent = self.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
         let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
         silent.sort_unstable();
         for (_, id) in silent.into_iter().take(count) {
@@ -157,12 +150,13 @@ impl FailureDetector {
             // Any wait shorter than a period makes the member due at the next periodic check. With a full period, timer
             // jitter could make it miss that check.
             let wait = if is_overdue { self.timing.detection_time } else { self.timing.floor() };
-            record.silence.iter_mut().for_each(|silence| silence.next_ping = cx.now + wait);
-            let end_of_wait = record.silence.map(|it| it.since + self.timing.unreachable());
+            record.state.schedule_ping(cx.now + wait);
+            let end_of_wait =
+                record.state.silent_since().map(|since| since + self.timing.unreachable());
             let is_deciding = !is_overdue
                 && due <= cx.now
                 && end_of_wait < Some(cx.now + self.timing.detection_time);
-            let is_swept = record.silence.is_some_and(|silence| silence.is_swept);
+            let is_swept = record.state.is_swept();
             // The observers of a reported member investigate it already. If all members did, a member that half of
             // them reach would be tested without end.
             let is_left_to_others =
@@ -194,7 +188,7 @@ impl FailureDetector {
         let doubtful = self.reach.reported().chain(self.suspicions.suspects().filter(is_lasting));
         let is_new = |id: &MemberId| {
             cx.table.is_peer(*id)
-                && self.records.get(*id).silence.is_none()
+                && !self.records.state(*id).has_silence()
                 && self.records.link(*id).acked.is_none_or(|at| at + lasting * 3 / 2 <= cx.now)
                 && !self.is_unreachable(*id)
         };

@@ -8,7 +8,6 @@
 use headcount_state::{MemberId, Time};
 
 use crate::detector::FailureDetector;
-use crate::detector::record::LinkFault;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 
@@ -50,8 +49,7 @@ impl FailureDetector {
         if earlier > 1 && self.sweep.live > earlier + earlier.div_ceil(10) {
             self.sweep.grew = Some(cx.now);
         }
-        let has_bad_link =
-            || self.records.iter().any(|(_, record)| record.bad_link_since.is_some());
+        let has_bad_link = || self.records.iter().any(|(_, record)| record.state.is_bad());
         if !self.reach.is_reported(cx.table.own_id()) && !has_bad_link() {
             // If all nodes resumed their sweeps after a congestion, they would fill the queue again.
             return self.sweep.waiting.clear();
@@ -69,12 +67,10 @@ impl FailureDetector {
             if !cx.table.is_peer(id) || self.is_unreachable(id) {
                 continue;
             }
-            if self.records.get(id).silence.is_none() {
+            if !self.records.state(id).has_silence() {
                 self.ping_subject(cx, id, Purpose::Recheck);
             }
-            if let Some(silence) = &mut self.records.entry(id).silence {
-                silence.is_swept = true;
-            }
+            self.records.entry(id).state.swept();
         }
     }
 
@@ -85,14 +81,12 @@ impl FailureDetector {
     }
 
     fn is_sweep_due(&self, cx: &Context<'_>) -> bool {
-        let bad_links = || {
-            self.records
-                .iter()
-                .filter_map(|(_, record)| Some((record.bad_link_since?, record.fault)))
-        };
         let Some(began) = self.sweep.began else { return true };
         let has_news = self.sweep.reported > Some(began)
-            || bad_links().any(|(since, fault)| since > began && fault == LinkFault::Cut);
+            || self
+                .records
+                .iter()
+                .any(|(_, record)| record.state.is_cut() && record.state.bad_since() > Some(began));
         let periods = if has_news { NEWS_PERIODS } else { REPEAT_PERIODS };
         let intervals = cx.table.live_len().div_ceil(MEMBERS_PER_INTERVAL) as u32;
         cx.now.since(began) >= self.timing.period * periods * intervals

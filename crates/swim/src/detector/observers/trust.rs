@@ -109,7 +109,7 @@ impl FailureDetector {
             is_disputed: self.own.refutation >= Some(made - timing.detection_time),
             is_silent_here: record.investigation().is_some_and(|open| open.is_unvouched)
                 || confirmed > Some(cx.now - timing.detection_time),
-            has_bad_link: record.bad_link_since.is_some(),
+            has_bad_link: record.state.is_bad(),
             has_credible_accuser: cx.table.live_len() > REACH + 1
                 && credible_observers(cx, verdict, is_accuser).next().is_some(),
             has_credible_witness: credible_observers(cx, verdict, is_witness).nth(1).is_some(),

@@ -1,0 +1,255 @@
+//! When this node's link to a member becomes unreachable, and when that ends.
+//!
+//! An unreachable member gets no work from this node, but stays alive. There are two independent causes: an **overdue
+//! silence** and a **bad link**. The member is reachable only while neither holds. D is the detection time.
+//!
+//! # Silence
+//! ```text
+//!   none ── pinged ──> Waiting ── swept ──> Swept
+//!    ^ ^                │   │                 │
+//!    │ └─── vouched ────┘   └── almost 3 D ───┴──> Overdue: UNREACHABLE
+//!    └───── acked, at any stage
+//! ```
+//! One ack of the member itself ends any silence. Another member's vouch ends only a `Waiting` one. A silence is overdue
+//! at once (`await_ack`) after this node was isolated, after an unreachable member has changed its address, and on a cut
+//! link that nothing else would ping. `observers/silence.rs` sends the pings.
+//!
+//! # Quality
+//! ```text
+//!   Usable ── measurement_failed, and the link is to blame ──> Bad: UNREACHABLE
+//!     ^                                                         │
+//!     └───────── enough_acks, or measurement_passed ────────────┘
+//! ```
+//! A measurement (`observers/measurement.rs`) sends ten pings, and passes with five acks. A link is measured in a link
+//! test, and if others vouch for a member that misses this node's pings. The link is *to blame* if no ack arrived or
+//! this node's other links work, unless congestion explains the loss.
+//!
+//! One ack does not make a bad link usable. It starts another measurement, as do 30 periods without one. The link is
+//! usable from the fifth ack of that measurement. The exception is [`LinkFault::HeavyLoss`] while the other links work:
+//! if more than one ping between the five acks was lost, a second measurement must get five acks too.
+//!
+//! # Outside this type
+//! The state is dropped if the member restarts or is no longer live, and if the detector settings change. A node that has
+//! been isolated for D shows all members as unreachable, whatever their links' states (`reach.rs`).
+
+use headcount_state::Time;
+
+use super::observers::timing::Timing;
+
+/// Periods in which a silent member must have been due for another ping before it is unreachable.
+const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;
+
+/// What this node has concluded about its link to one member.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LinkState {
+    silence: Option<Silence>,
+    quality: Quality,
+    /// When the latest measurement began. The pause before the next one counts from then.
+    measured: Option<Time>,
+    /// The last complete measurement lost most pings, whether or not the link was to blame.
+    has_failed_measurement: bool,
+}
+
+/// Pings without an ack.
+#[derive(Clone, Copy, Debug)]
+struct Silence {
+    stage: Stage,
+    /// When the first of them was sent.
+    since: Time,
+    next_ping: Time,
+    /// Periods in which the member was due for another ping. A process that was paused has not had them.
+    periods_due: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// An ack or a vouch ends the silence.
+    Waiting,
+    /// A sweep is trying the link. Only an ack ends the silence, and it starts no investigation.
+    Swept,
+    /// The member is unreachable until its next ack.
+    Overdue,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Quality {
+    /// `was_cut` remembers a cut until the next measurement ends.
+    Usable { was_cut: bool },
+    /// The member is unreachable until a measurement gets enough acks.
+    Bad { since: Time, fault: LinkFault },
+}
+
+/// How a link has failed its measurement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LinkFault {
+    /// No ack arrived.
+    Cut,
+    /// At most three acks arrived, so five acks in the next measurement may be luck.
+    HeavyLoss,
+    /// Any other loss.
+    Loss,
+}
+
+impl LinkState {
+    pub(super) fn new() -> LinkState {
+        let quality = Quality::Usable { was_cut: false };
+        LinkState { silence: None, quality, measured: None, has_failed_measurement: false }
+    }
+
+    /// Whether the member gets no work from this node.
+    pub(super) fn is_unreachable(&self) -> bool {
+        self.is_overdue() || self.is_bad()
+    }
+}
+
+/// The silence. Transitions to and from `Overdue` must run in `Records::change_state`, which counts such members.
+impl LinkState {
+    /// A silence begins, unless one is running.
+    pub(super) fn pinged(&mut self, now: Time, next_ping: Time) {
+        let stage = Stage::Waiting;
+        self.silence.get_or_insert(Silence { stage, since: now, next_ping, periods_due: 0 });
+    }
+
+    /// A sweep takes over the running silence.
+    pub(super) fn swept(&mut self) {
+        if let Some(silence) = &mut self.silence
+            && silence.stage == Stage::Waiting
+        {
+            silence.stage = Stage::Swept;
+        }
+    }
+
+    /// Another member has an ack.
+    pub(super) fn vouched(&mut self) {
+        self.silence.take_if(|silence| silence.stage == Stage::Waiting);
+    }
+
+    /// The member itself has answered.
+    pub(super) fn acked(&mut self) {
+        self.silence = None;
+    }
+
+    /// Once per period. True if it is time for [`LinkState::become_overdue`].
+    pub(super) fn count_period(&mut self, now: Time, timing: &Timing) -> bool {
+        let running = self.silence.as_mut().filter(|silence| silence.stage != Stage::Overdue);
+        let Some(silence) = running else { return false };
+        let silent_for = now.since(silence.since);
+        let is_due = silent_for >= timing.detection_time;
+        silence.periods_due = silence.periods_due.saturating_add(is_due.into());
+        silence.periods_due > RECHECKS_BEFORE_UNREACHABLE && silent_for >= timing.unreachable()
+    }
+
+    pub(super) fn become_overdue(&mut self) {
+        if let Some(silence) = &mut self.silence {
+            silence.stage = Stage::Overdue;
+        }
+    }
+
+    /// The member is unreachable until its next ack, and is due for a ping.
+    pub(super) fn await_ack(&mut self, now: Time) {
+        let stage = Stage::Overdue;
+        self.silence = Some(Silence { stage, since: now, next_ping: now, periods_due: 0 });
+    }
+
+    pub(super) fn schedule_ping(&mut self, at: Time) {
+        if let Some(silence) = &mut self.silence {
+            silence.next_ping = at;
+        }
+    }
+
+    pub(super) fn next_ping(&self) -> Option<Time> {
+        self.silence.map(|silence| silence.next_ping)
+    }
+
+    pub(super) fn silent_since(&self) -> Option<Time> {
+        self.silence.map(|silence| silence.since)
+    }
+
+    pub(super) fn has_silence(&self) -> bool {
+        self.silence.is_some()
+    }
+
+    pub(super) fn is_swept(&self) -> bool {
+        self.silence.is_some_and(|silence| silence.stage == Stage::Swept)
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.silence.is_some_and(|silence| silence.stage == Stage::Overdue)
+    }
+}
+
+/// The quality.
+impl LinkState {
+    pub(super) fn measurement_began(&mut self, now: Time) {
+        self.measured = Some(now);
+    }
+
+    /// The running measurement shows a usable link, whatever becomes of its other pings.
+    pub(super) fn enough_acks(&mut self) {
+        if self.is_bad() {
+            self.quality = Quality::Usable { was_cut: self.is_cut() };
+        }
+    }
+
+    /// A measurement has ended with at least five acks. It `has_healed` if no ping was lost after the first ack, and
+    /// `needs_proof` if the acks may be luck.
+    pub(super) fn measurement_passed(&mut self, has_healed: bool, needs_proof: bool) {
+        self.has_failed_measurement = false;
+
+        // A cut that has healed may soon return, so the next measurement needs no pause.
+        let follows_cut =
+            self.is_cut() || matches!(self.quality, Quality::Usable { was_cut: true });
+        if follows_cut && has_healed {
+            self.measured = None;
+        }
+
+        self.quality = match self.quality {
+            Quality::Bad { since, fault: LinkFault::HeavyLoss } if needs_proof => {
+                Quality::Bad { since, fault: LinkFault::Loss }
+            }
+            Quality::Bad { .. } | Quality::Usable { .. } => {
+                Quality::Usable { was_cut: self.is_cut() }
+            }
+        };
+    }
+
+    /// A measurement has ended with fewer than five acks.
+    pub(super) fn measurement_failed(&mut self, now: Time, found: LinkFault, is_to_blame: bool) {
+        use LinkFault::{Cut, Loss};
+
+        self.has_failed_measurement = true;
+        self.quality = match self.quality {
+            Quality::Usable { .. } if is_to_blame => Quality::Bad { since: now, fault: found },
+            Quality::Usable { .. } => Quality::Usable { was_cut: found == Cut },
+            // Only the measurement that makes a link bad decides whether it counts as cut.
+            Quality::Bad { fault: Cut, .. } => self.quality,
+            Quality::Bad { since, .. } if found == Cut => Quality::Bad { since, fault: Loss },
+            Quality::Bad { since, .. } => Quality::Bad { since, fault: found },
+        };
+    }
+
+    pub(super) fn bad_since(&self) -> Option<Time> {
+        let Quality::Bad { since, .. } = self.quality else { return None };
+        Some(since)
+    }
+
+    pub(super) fn is_bad(&self) -> bool {
+        matches!(self.quality, Quality::Bad { .. })
+    }
+
+    pub(super) fn is_cut(&self) -> bool {
+        matches!(self.quality, Quality::Bad { fault: LinkFault::Cut, .. })
+    }
+
+    pub(super) fn has_heavy_loss(&self) -> bool {
+        matches!(self.quality, Quality::Bad { fault: LinkFault::HeavyLoss, .. })
+    }
+
+    pub(super) fn measured(&self) -> Option<Time> {
+        self.measured
+    }
+
+    pub(super) fn has_failed_measurement(&self) -> bool {
+        self.has_failed_measurement
+    }
+}

@@ -45,12 +45,12 @@ impl LossScore {
         self.acked_in_a_row += 1;
         if self.acked_in_a_row == HEALED_ACKS {
             *self = LossScore::default();
-        } else if !self.is_lossy() {
+        } else if !self.keeps_losing_pings() {
             self.score = self.score.saturating_sub(1);
         }
     }
 
-    pub(super) fn is_lossy(self) -> bool {
+    pub(super) fn keeps_losing_pings(self) -> bool {
         self.score == LOSSY_SCORE
     }
 }
@@ -80,7 +80,7 @@ mod tests {
             } else {
                 score.acked()
             }
-            Some(score.is_lossy())
+            Some(score.keeps_losing_pings())
         })
     }
 

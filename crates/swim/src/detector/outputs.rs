@@ -115,7 +115,7 @@ impl FailureDetector {
     }
 
     pub(crate) fn lossy_links(&self) -> impl Iterator<Item = (MemberId, LinkCondition)> {
-        let lossy = self.records.iter().filter(|(_, record)| record.link.loss.is_lossy());
+        let lossy = self.records.iter().filter(|(_, record)| record.link.loss.keeps_losing_pings());
         lossy.map(|(peer, record)| (peer, record.link.condition()))
     }
 

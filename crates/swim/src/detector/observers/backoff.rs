@@ -27,7 +27,7 @@ use crate::timers::{Timer, Timers};
 const GOOD_FOR: Duration = Duration::from_secs(10);
 
 /// The longest wait of a node whose link stays bad.
-const LOSSY_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
+const BAD_LINK_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The longest wait of a node that no member reaches.
 const UNREACHED_WAIT_MAX: Duration = Duration::from_secs(10 * 60);
@@ -55,7 +55,8 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     pub(crate) fn new(now: Time, reason: Reason, good_for: Duration) -> Backoff {
-        let latest = now + if reason == Reason::Link { LOSSY_WAIT_MAX } else { UNREACHED_WAIT_MAX };
+        let latest =
+            now + if reason == Reason::Link { BAD_LINK_WAIT_MAX } else { UNREACHED_WAIT_MAX };
         let outcomes = VecDeque::new();
         Backoff {
             reason,
@@ -105,9 +106,10 @@ impl FailureDetector {
         if claim.status() == Status::Suspect {
             return false;
         }
-        let is_lossy = update.evidence.is_some_and(|evidence| evidence.reason == Reason::Link)
-            && self.own.loss_to_others(claim.id) > OWN_LOSS_MAX;
-        if !is_lossy {
+        let is_own_link_bad =
+            update.evidence.is_some_and(|evidence| evidence.reason == Reason::Link)
+                && self.own.loss_to_others(claim.id) > OWN_LOSS_MAX;
+        if !is_own_link_bad {
             self.count_verdict(cx, update);
             return false;
         }

@@ -251,9 +251,10 @@ impl FailureDetector {
         let last_ack = self.records.link(subject).acked;
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
-            let is_lossy = self.records.state(sender.id).has_failed_measurement() || own_loss > 0.5;
+            let needs_repeats =
+                self.records.state(sender.id).has_failed_measurement() || own_loss > 0.5;
             let vote = opinion(sender, finding, last_ack_age, false);
-            send_repeated(cx, vote, is_lossy && sender.may_gossip);
+            send_repeated(cx, vote, needs_repeats && sender.may_gossip);
         }
         self.vote(cx, subject, cx.table.own_id(), finding);
         if !is_valid {

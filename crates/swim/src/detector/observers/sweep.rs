@@ -5,9 +5,12 @@
 //!
 //! A burst of joins counts like a healed partition, so frequent bursts keep postponing the sweep.
 
+use std::time::Duration;
+
 use headcount_state::{MemberId, Time};
 
 use crate::detector::FailureDetector;
+use crate::detector::record::Records;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 
@@ -40,30 +43,66 @@ impl Sweep {
     pub(crate) fn note_report(&mut self, now: Time) {
         self.reported = Some(now);
     }
+
+    fn count_members(&mut self, now: Time, live: usize) {
+        let earlier = std::mem::replace(&mut self.live, live);
+        if earlier > 1 && live > earlier + earlier.div_ceil(10) {
+            self.grew = Some(now);
+        }
+    }
+
+    fn follows_merge(&self, now: Time, period: Duration) -> bool {
+        self.grew.is_some_and(|at| now < at + period * MERGE_PERIODS)
+    }
+
+    fn is_due(&self, now: Time, period: Duration, records: &Records) -> bool {
+        if !self.waiting.is_empty() {
+            return false;
+        }
+        let Some(began) = self.began else { return true };
+
+        let mut links = records.iter().map(|(_, record)| &record.state);
+        let has_news = self.reported > Some(began)
+            || links.any(|link| link.is_cut() && link.bad_since() > Some(began));
+        let periods = if has_news { NEWS_PERIODS } else { REPEAT_PERIODS };
+        let intervals = self.live.div_ceil(MEMBERS_PER_INTERVAL) as u32;
+        now.since(began) >= period * periods * intervals
+    }
+
+    fn begin(&mut self, cx: &Context<'_>, subjects: &[MemberId]) {
+        self.began = Some(cx.now);
+        let members = cx.table.live_after(cx.table.own_id());
+        self.waiting = members.filter(|id| !subjects.contains(id)).collect();
+    }
+
+    /// The members to ping in this period.
+    fn next_batch(&mut self) -> Vec<MemberId> {
+        self.waiting.split_off(self.waiting.len().saturating_sub(PINGS_PER_PERIOD))
+    }
+
+    fn cancel(&mut self) {
+        self.waiting.clear();
+    }
 }
 
 impl FailureDetector {
     /// Once per period.
     pub(super) fn sweep_links(&mut self, cx: &mut Context<'_>) {
-        let earlier = std::mem::replace(&mut self.sweep.live, cx.table.live_len());
-        if earlier > 1 && self.sweep.live > earlier + earlier.div_ceil(10) {
-            self.sweep.grew = Some(cx.now);
-        }
+        self.sweep.count_members(cx.now, cx.table.live_len());
+
         let has_bad_link = || self.records.iter().any(|(_, record)| record.state.is_bad());
         if !self.reach.is_reported(cx.table.own_id()) && !has_bad_link() {
             // If all nodes resumed their sweeps after a congestion, they would fill the queue again.
-            return self.sweep.waiting.clear();
+            return self.sweep.cancel();
         }
         if self.spares_network(cx) || !self.may_accuse(cx) {
             return;
         }
-        if self.sweep.waiting.is_empty() && self.is_sweep_due(cx) {
-            self.sweep.began = Some(cx.now);
-            let members = cx.table.live_after(cx.table.own_id());
-            self.sweep.waiting = members.filter(|id| !self.watch.subjects.contains(id)).collect();
+
+        if self.sweep.is_due(cx.now, self.timing.period, &self.records) {
+            self.sweep.begin(cx, &self.watch.subjects);
         }
-        let rest = self.sweep.waiting.len().saturating_sub(PINGS_PER_PERIOD);
-        for id in self.sweep.waiting.split_off(rest) {
+        for id in self.sweep.next_batch() {
             if !cx.table.is_peer(id) || self.is_unreachable(id) {
                 continue;
             }
@@ -76,19 +115,6 @@ impl FailureDetector {
 
     /// Whether sweeps and the rules of `neighbor.rs` must wait: this node is congested, or a partition has just healed.
     pub(super) fn spares_network(&self, cx: &Context<'_>) -> bool {
-        cx.has_congestion()
-            || self.sweep.grew.is_some_and(|at| cx.now < at + self.timing.period * MERGE_PERIODS)
-    }
-
-    fn is_sweep_due(&self, cx: &Context<'_>) -> bool {
-        let Some(began) = self.sweep.began else { return true };
-        let has_news = self.sweep.reported > Some(began)
-            || self
-                .records
-                .iter()
-                .any(|(_, record)| record.state.is_cut() && record.state.bad_since() > Some(began));
-        let periods = if has_news { NEWS_PERIODS } else { REPEAT_PERIODS };
-        let intervals = cx.table.live_len().div_ceil(MEMBERS_PER_INTERVAL) as u32;
-        cx.now.since(began) >= self.timing.period * periods * intervals
+        cx.has_congestion() || self.sweep.follows_merge(cx.now, self.timing.period)
     }
 }

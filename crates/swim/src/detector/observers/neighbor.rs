@@ -5,11 +5,14 @@
 //!
 //! Without any common neighbor, only a refutation saves the member, so its observers forward the suspicion to it.
 
+use std::time::Duration;
+
 use headcount_state::{MemberId, Time};
 use headcount_wire::Finding;
 
 use super::investigation::Stage;
 use crate::detector::FailureDetector;
+use crate::detector::link::LinkRecord;
 use crate::detector::record::MemberRecord;
 use crate::shared::context::Context;
 use crate::shared::outbox::{GOSSIP, Outgoing};
@@ -36,29 +39,49 @@ pub(crate) struct CommonNeighbor {
     searched: Option<Time>,
 }
 
-impl FailureDetector {
-    /// `witness` has answered a query about `subject`.
-    pub(in crate::detector) fn note_neighbor(
+/// Whom to ask besides the observers.
+struct Plan {
+    vouchers: [Option<MemberId>; 2],
+    /// The vouchers may not be enough, so random members should be asked too.
+    needs_search: bool,
+}
+
+impl CommonNeighbor {
+    /// `witness` has answered a query about the member behind `link`.
+    pub(in crate::detector) fn note_answer(
         &mut self,
         now: Time,
         witness: MemberId,
-        subject: MemberId,
+        link: &LinkRecord,
         finding: Finding,
     ) {
-        let neighbor = &mut self.common_neighbor;
         match finding {
-            Finding::Vouch if self.records.link(subject).is_silent() => {
-                let replaced = neighbor.voucher.replace((witness, now)).map(|(id, _)| id);
-                neighbor.earlier_voucher =
-                    replaced.filter(|id| *id != witness).or(neighbor.earlier_voucher);
+            Finding::Vouch if link.is_silent() => {
+                let replaced = self.voucher.replace((witness, now)).map(|(id, _)| id);
+                self.earlier_voucher =
+                    replaced.filter(|id| *id != witness).or(self.earlier_voucher);
             }
-            Finding::Confirm if neighbor.voucher.is_some_and(|(id, _)| id == witness) => {
-                neighbor.missed = Some(now)
+            Finding::Confirm if self.voucher.is_some_and(|(id, _)| id == witness) => {
+                self.missed = Some(now)
             }
             _ => {}
         }
     }
 
+    fn plan(&self, now: Time, period: Duration, is_doubted: impl Fn(MemberId) -> bool) -> Plan {
+        let lately = now - period * KEPT_PERIODS;
+        let CommonNeighbor { voucher, earlier_voucher, missed, searched } = *self;
+        let known = voucher.filter(|(_, at)| *at >= lately).map(|(id, _)| id);
+        let gap_start = Some(now - period * SEARCH_GAP_PERIODS);
+        let is_too_soon = searched > gap_start && voucher.map(|(_, at)| at) > gap_start;
+        let has_missed = missed >= Some(lately);
+        let needs_search = known.is_none_or(is_doubted) || (has_missed && !is_too_soon);
+        let earlier = earlier_voucher.filter(|_| has_missed && !needs_search);
+        Plan { vouchers: [known, earlier], needs_search }
+    }
+}
+
+impl FailureDetector {
     /// Forwards a suspicion to the suspect if the accuser is unreachable. Gossip may spend all its copies on cut links.
     pub(in crate::detector) fn forward_suspicion(
         &self,
@@ -88,18 +111,12 @@ impl FailureDetector {
         if !matches!(stage, Stage::Rest | Stage::Last) {
             return Vec::new();
         }
-        let lately = cx.now - self.timing.period * KEPT_PERIODS;
-        let CommonNeighbor { voucher, earlier_voucher, missed, searched } = self.common_neighbor;
-        let known = voucher.filter(|(_, at)| *at >= lately).map(|(id, _)| id);
-        let gap_start = Some(cx.now - self.timing.period * SEARCH_GAP_PERIODS);
-        let is_too_soon = searched > gap_start && voucher.map(|(_, at)| at) > gap_start;
-        let has_missed = missed >= Some(lately);
-        let needs_search =
-            known.is_none_or(|id| self.is_doubted(id)) || (has_missed && !is_too_soon);
-        let earlier = earlier_voucher.filter(|_| has_missed && !needs_search);
+
+        let Plan { vouchers, needs_search } =
+            self.common_neighbor.plan(cx.now, self.timing.period, |id| self.is_doubted(id));
         let may_ask =
             |id: &MemberId| *id != subject && !chosen.contains(id) && !self.is_doubted(*id);
-        let known: Vec<MemberId> = known.into_iter().chain(earlier).filter(may_ask).collect();
+        let known: Vec<MemberId> = vouchers.into_iter().flatten().filter(may_ask).collect();
         let mut neighbors = Vec::new();
         if needs_search
             && stage == Stage::Rest
@@ -128,13 +145,14 @@ mod tests {
         let mut detector = FailureDetector::new(&shared.config, START);
         detector.records.entry(id(1)).state.measurement_failed(START, LinkFault::Loss, true);
         (0..2).for_each(|_| detector.records.entry(id(1)).link.unanswered());
-        detector.note_neighbor(START, id(3), id(1), Finding::Vouch);
+        let link = *detector.records.link(id(1));
+        detector.common_neighbor.note_answer(START, id(3), &link, Finding::Vouch);
         let searches = (0..28).filter(|second: &u64| {
             let now = after(second * 1_000);
             if *second <= 15 {
-                detector.note_neighbor(now, id(2), id(1), Finding::Vouch);
+                detector.common_neighbor.note_answer(now, id(2), &link, Finding::Vouch);
             }
-            detector.note_neighbor(now, id(2), id(1), Finding::Confirm);
+            detector.common_neighbor.note_answer(now, id(2), &link, Finding::Confirm);
             let asked = detector.neighbors_to_ask(&mut shared.at(now), id(1), Stage::Rest, &[]);
             let is_search = asked.len() == CANDIDATES + 1;
             assert!(is_search || asked == [id(2), id(3)], "{asked:?}");

@@ -77,7 +77,7 @@ impl FailureDetector {
 
     /// Until when this node counts as flapping, whether or not it is damped.
     pub(crate) fn flaps_until(&self) -> Time {
-        self.damping.flaps_until
+        self.damping.flaps_until()
     }
 
     /// Whether no member reaches this node, though it hears them.

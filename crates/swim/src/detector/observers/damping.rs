@@ -19,7 +19,9 @@ use std::collections::VecDeque;
 
 use headcount_state::{Serving, Time, Update, Version};
 
+use super::timing::Timing;
 use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
+use crate::detector::condition::OwnHistory;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 
@@ -32,13 +34,17 @@ pub(crate) struct Damping {
     verdict: Option<Version>,
     until: Option<Time>,
     /// When the latest damping ends, or would have ended if the pool could spare this node.
-    pub(in crate::detector) flaps_until: Time,
+    flaps_until: Time,
 }
 
 impl Damping {
     /// Until when this node takes no work.
     pub(crate) fn until(&self) -> Option<Time> {
         self.until
+    }
+
+    pub(crate) fn flaps_until(&self) -> Time {
+        self.flaps_until
     }
 
     /// The outages within the window, up to the number that starts damping.
@@ -54,22 +60,37 @@ impl Damping {
             self.until = Some(self.flaps_until);
         }
     }
+
+    /// Returns whether a verdict on this node shows an outage that has not been counted.
+    fn note_verdict(
+        &mut self,
+        now: Time,
+        verdict: &Update,
+        own: &OwnHistory,
+        timing: &Timing,
+    ) -> bool {
+        let Some((begun, ended)) = own.gap(now, timing) else { return false };
+        // The member was suspected for at least this long before the verdict.
+        let suspected = now - verdict.age - timing.refutable();
+        // Behind a full queue no ack arrives in time, but refutations still get through. So one gap can hold many
+        // outages, each with a verdict on a newer version.
+        let has_returned = self.verdict.is_some_and(|it| it < verdict.claim.version);
+        let since = if has_returned { suspected } else { begun };
+        let is_counted = self.outages.front().is_some_and(|at| *at > since);
+
+        let is_new_outage =
+            (begun..=ended).contains(&suspected) && !is_counted && !own.has_failure_since(begun);
+        if is_new_outage {
+            self.verdict = Some(verdict.claim.version);
+        }
+        is_new_outage
+    }
 }
 
 impl FailureDetector {
     /// This node hears that it was declared failed. Many members may report one outage.
     pub(super) fn count_verdict(&mut self, cx: &Context<'_>, verdict: &Update) {
-        let Some((begun, ended)) = self.own.gap(cx.now, &self.timing) else { return };
-        // The member was suspected for at least this long before the verdict.
-        let suspected = cx.now - verdict.age - self.timing.refutable();
-        // Behind a full queue no ack arrives in time, but refutations still get through. So one gap can hold many
-        // outages, each with a verdict on a newer version.
-        let has_returned = self.damping.verdict.is_some_and(|it| it < verdict.claim.version);
-        let since = if has_returned { suspected } else { begun };
-        let is_counted = self.damping.outages.front().is_some_and(|at| *at > since);
-        if (begun..=ended).contains(&suspected) && !is_counted && !self.own.has_failure_since(begun)
-        {
-            self.damping.verdict = Some(verdict.claim.version);
+        if self.damping.note_verdict(cx.now, verdict, &self.own, &self.timing) {
             self.count_outage(cx);
         }
     }

@@ -11,6 +11,7 @@ use headcount_state::{Reason, Status, Time, Update};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
 
+use super::timing::Timing;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 use crate::shared::outbox::Outgoing;
@@ -51,31 +52,40 @@ impl Inbound {
 
     /// Another member pinged this process at the address that the cluster knows.
     pub(crate) fn reached(&mut self, now: Time) {
-        (self.reached, self.asked, self.unreached) = (Some(now), 0, false);
+        self.reached = Some(now);
+        self.asked = 0;
+        self.unreached = false;
     }
 
     /// This node hears others again.
     pub(crate) fn hears_again(&mut self, now: Time) {
         self.hears_since = now;
     }
+
+    /// Once per period. True if this node must ask for pings.
+    fn count_period(&mut self, now: Time, last_heard: Time, timing: &Timing) -> bool {
+        let Inbound { hears_since, reached, asked, .. } = *self;
+        let patience = match reached {
+            Some(_) => timing.detection_time,
+            None => timing.period,
+        };
+        let since = reached.map_or(hears_since, |reached| reached.max(hears_since));
+        let hears = now.since(last_heard) <= timing.suppression();
+        if !hears || now.since(since) < patience {
+            self.asked = 0;
+            return false;
+        }
+        self.asked = asked.saturating_add(1);
+        true
+    }
 }
 
 impl FailureDetector {
     /// Once per period: asks for pings if none came although this node hears others.
     pub(super) fn check_inbound(&mut self, cx: &mut Context<'_>) {
-        let Inbound { hears_since, reached, asked, .. } = self.inbound;
-        let patience = match reached {
-            Some(_) => self.timing.detection_time,
-            None => self.timing.period,
-        };
-        let since = reached.map_or(hears_since, |reached| reached.max(hears_since));
-        let hears = cx.now.since(cx.last_heard) <= self.timing.suppression();
-        if !hears || cx.now.since(since) < patience {
-            self.inbound.asked = 0;
-            return;
+        if self.inbound.count_period(cx.now, cx.last_heard, &self.timing) {
+            self.ask_for_pings(cx, ASKED_AT_ONCE);
         }
-        self.inbound.asked = asked.saturating_add(1);
-        self.ask_for_pings(cx, ASKED_AT_ONCE);
     }
 
     /// This node is accused. Returns true if the accusation is right because nobody reaches it.

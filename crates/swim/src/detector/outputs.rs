@@ -67,7 +67,7 @@ impl FailureDetector {
 
     /// Why this node is in rejoin back-off, and until when.
     pub(crate) fn backoff(&self) -> Option<(Reason, Time)> {
-        self.backoff.as_ref().map(|backoff| (backoff.reason, backoff.ends()))
+        self.backoff.as_ref().map(|backoff| (backoff.reason(), backoff.ends()))
     }
 
     /// Until when this node takes no work, because it has failed repeatedly.

@@ -42,7 +42,7 @@ const PINGS_PER_DETECTION_TIME: u32 = 12;
 /// The wait of this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Backoff {
-    pub(crate) reason: Reason,
+    reason: Reason,
     /// How long the link must be good.
     good_for: Duration,
     /// When the wait ends even if the link stays bad.
@@ -69,6 +69,10 @@ impl Backoff {
         }
     }
 
+    pub(crate) fn reason(&self) -> Reason {
+        self.reason
+    }
+
     /// When the wait ends if the link stays as it is.
     pub(crate) fn ends(&self) -> Time {
         self.good_since.map_or(self.latest, |since| (since + self.good_for).min(self.latest))
@@ -81,6 +85,17 @@ impl Backoff {
         let lost = self.outcomes.iter().filter(|is_acked| !**is_acked).count();
         let is_good = lost * 2 <= self.outcomes.len() && self.outcomes.len() >= PINGS / 2;
         self.good_since = self.good_since.or(Some(now)).filter(|_| is_good);
+    }
+
+    /// Returns the member to ping now, and schedules the next ping.
+    fn next_turn(&mut self, cx: &Context<'_>) -> Option<MemberId> {
+        let interval = cx.config.detection_time / PINGS_PER_DETECTION_TIME;
+        self.next_ping = cx.now + interval.min(cx.config.period / 2);
+        // Members take turns. This node gets no gossip, so without TCP only its own pings can find a dead host.
+        let last = self.last_pinged.unwrap_or(cx.table.own_id());
+        let next = cx.table.live_after(last).chain([last]).find(|id| cx.table.is_peer(*id));
+        self.last_pinged = next;
+        next
     }
 }
 
@@ -129,12 +144,8 @@ impl FailureDetector {
             self.count_outage(cx);
             return self.conclude(Conclusion::Rejoin);
         }
-        let interval = cx.config.detection_time / PINGS_PER_DETECTION_TIME;
-        backoff.next_ping = cx.now + interval.min(cx.config.period / 2);
-        // Members take turns. This node gets no gossip, so without TCP only its own pings can find a dead host.
-        let last = backoff.last_pinged.unwrap_or(cx.table.own_id());
-        let next = cx.table.live_after(last).chain([last]).find(|id| cx.table.is_peer(*id));
-        backoff.last_pinged = next;
+
+        let next = backoff.next_turn(cx);
         if is_unreached {
             self.ask_for_pings(cx, 1);
         }

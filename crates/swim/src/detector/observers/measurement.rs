@@ -70,7 +70,78 @@ struct Measurement {
     due: Time,
 }
 
+/// What a measurement that is due needs next.
+enum Step {
+    Ping,
+    Wait,
+    Finish { acks: u32 },
+}
+
 impl Measurement {
+    fn new(life: Life, now: Time) -> Measurement {
+        Measurement {
+            life,
+            sent: 0,
+            acked: 0,
+            first_acked: None,
+            unanswered: Vec::new(),
+            acked_late: Some(0),
+            before_tunnel: 0,
+            senders: Vec::new(),
+            due: now,
+        }
+    }
+
+    /// Takes the step that is due. `live` is the member's current life.
+    fn advance(
+        &mut self,
+        now: Time,
+        live: Option<Life>,
+        period: Duration,
+        detection_time: Duration,
+    ) -> Step {
+        if live == Some(self.life) && self.sent < PINGS {
+            self.sent += 1;
+            self.unanswered.push(now);
+            // The last ping gets time for its ack.
+            let half = period / 2;
+            self.due = now + if self.sent == PINGS { half * 2 } else { half };
+            return Step::Ping;
+        }
+
+        let acks = self.acked + self.acked_late.unwrap_or(0);
+        let excused = self.acked_late.map_or(0, |_| self.before_tunnel);
+        // A member that has stalled since the first unanswered ping will answer them all.
+        if let Some(first) = self.unanswered.get(excused)
+            && acks * 2 < PINGS
+            && now < *first + detection_time
+        {
+            self.due = *first + detection_time;
+            return Step::Wait;
+        }
+        Step::Finish { acks }
+    }
+
+    /// Counts the ack of the ping that was `sent` then. True if, with this ack, half of the pings are answered for certain.
+    fn count_ack(&mut self, sent: Time, by_tunnel: bool, is_late: bool) -> bool {
+        // The ping may belong to an earlier measurement.
+        let Some(place) = self.unanswered.iter().position(|at| *at == sent) else { return false };
+        self.unanswered.remove(place);
+        if by_tunnel && is_late {
+            self.acked_late = self.acked_late.map(|count| count + 1);
+            return false;
+        }
+        // The earlier pings were sent before this node knew that the link needs a tunnel, so they count like late acks.
+        if by_tunnel && self.acked == 0 {
+            self.before_tunnel = place;
+            self.acked_late = self.acked_late.map(|count| count + place as u32);
+        }
+        self.acked += 1;
+        self.acked_late = self.acked_late.filter(|_| by_tunnel);
+        self.first_acked.get_or_insert(sent);
+        self.acked * 2 >= PINGS
+    }
+
     /// The unanswered pings between the first answered ping and this time.
     fn lost_since_first_ack(&self, before: Time) -> usize {
         let Some(first) = self.first_acked else { return 0 };
@@ -155,18 +226,8 @@ impl FailureDetector {
         if !running {
             self.records.entry(subject).state.measurement_began(cx.now);
         }
-        let fresh = Measurement {
-            life,
-            sent: 0,
-            acked: 0,
-            first_acked: None,
-            unanswered: Vec::new(),
-            acked_late: Some(0),
-            before_tunnel: 0,
-            senders: Vec::new(),
-            due: cx.now,
-        };
-        let measurement = self.measurements.open.entry(subject).or_insert(fresh);
+        let measurement =
+            self.measurements.open.entry(subject).or_insert_with(|| Measurement::new(life, cx.now));
         if let Some(sender) = sender {
             sender.join(&mut measurement.senders, cx.stats);
         }
@@ -190,51 +251,27 @@ impl FailureDetector {
         is_late: bool,
     ) {
         let Some(measurement) = self.measurements.open.get_mut(&subject) else { return };
-        // The ping may belong to an earlier measurement.
-        let Some(place) = measurement.unanswered.iter().position(|at| *at == sent) else { return };
-        measurement.unanswered.remove(place);
-        if by_tunnel && is_late {
-            measurement.acked_late = measurement.acked_late.map(|count| count + 1);
+        if !measurement.count_ack(sent, by_tunnel, is_late) {
             return;
         }
-        // The earlier pings were sent before this node knew that the link needs a tunnel, so they count like late acks.
-        if by_tunnel && measurement.acked == 0 {
-            measurement.before_tunnel = place;
-            measurement.acked_late = measurement.acked_late.map(|count| count + place as u32);
-        }
-        measurement.acked += 1;
-        measurement.acked_late = measurement.acked_late.filter(|_| by_tunnel);
-        measurement.first_acked.get_or_insert(sent);
+
         let lost_since = measurement.lost_since_first_ack(sent);
-        if measurement.acked * 2 >= PINGS && (lost_since <= 1 || !self.needs_proof(subject)) {
+        if lost_since <= 1 || !self.needs_proof(subject) {
             self.change_link(subject, LinkState::enough_acks);
         }
     }
 
     fn continue_measurement(&mut self, cx: &mut Context<'_>, subject: MemberId) {
-        let half = cx.config.period / 2;
         let live = cx.table.live_life(subject);
         let Some(measurement) = self.measurements.open.get_mut(&subject) else { return };
-        if live == Some(measurement.life) && measurement.sent < PINGS {
-            measurement.sent += 1;
-            measurement.unanswered.push(cx.now);
-            // The last ping gets time for its ack.
-            let last = measurement.sent == PINGS;
-            measurement.due = cx.now + if last { half * 2 } else { half };
-            return self.ping_subject(cx, subject, Purpose::LinkTest);
-        }
-        let answered = measurement.acked + measurement.acked_late.unwrap_or(0);
-        let excused = measurement.acked_late.map_or(0, |_| measurement.before_tunnel);
-        // A member that has stalled since the first unanswered ping will answer them all.
-        if let Some(first) = measurement.unanswered.get(excused)
-            && answered * 2 < PINGS
-            && cx.now < *first + self.timing.detection_time
-        {
-            measurement.due = *first + self.timing.detection_time;
-            return;
-        }
-        if let Some(measurement) = self.measurements.open.remove(&subject) {
-            self.finish_measurement(cx, subject, &measurement, answered);
+        match measurement.advance(cx.now, live, cx.config.period, self.timing.detection_time) {
+            Step::Ping => self.ping_subject(cx, subject, Purpose::LinkTest),
+            Step::Wait => {}
+            Step::Finish { acks } => {
+                if let Some(measurement) = self.measurements.open.remove(&subject) {
+                    self.finish_measurement(cx, subject, &measurement, acks);
+                }
+            }
         }
     }
 

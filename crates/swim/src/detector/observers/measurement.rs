@@ -293,7 +293,7 @@ impl FailureDetector {
             let vote = opinion(sender, finding, last_ack_age, false);
             send_repeated(cx, vote, needs_repeats && sender.may_gossip);
         }
-        self.vote(cx, subject, cx.table.own_id(), finding);
+        self.link_tests.vote(cx.now, subject, cx.table.own_id(), finding);
         if !is_valid {
             return;
         }

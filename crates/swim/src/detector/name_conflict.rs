@@ -32,6 +32,22 @@ pub(crate) struct NameConflict {
     refused: bool,
 }
 
+impl NameConflict {
+    /// The owner answered a ping, or another process in its place. True if that shows that the name is free.
+    fn answered(&mut self, now: Time, by_owner: bool) -> bool {
+        if by_owner {
+            self.last_ack = now;
+            self.unproven = false;
+        }
+        self.unproven
+    }
+
+    /// The port of the owner refused a stream. A firewall can do that, too, but then datagrams may pass.
+    pub(super) fn port_refused(&mut self) {
+        self.refused = true;
+    }
+}
+
 impl FailureDetector {
     /// This node was displaced, and has no peer to ask: checks whether the owner of its name is alive.
     pub(crate) fn begin_name_check(&mut self, cx: &mut Context<'_>) {
@@ -75,10 +91,8 @@ impl FailureDetector {
 
     /// The owner answered a ping, or another process in its place.
     pub(super) fn name_owner_pinged(&mut self, now: Time, by_owner: bool) {
-        match &mut self.name_conflict {
-            Some(conflict) if by_owner => (conflict.last_ack, conflict.unproven) = (now, false),
-            Some(conflict) if conflict.unproven => self.name_is_free(),
-            _ => {}
+        if self.name_conflict.as_mut().is_some_and(|conflict| conflict.answered(now, by_owner)) {
+            self.name_is_free();
         }
     }
 
@@ -86,13 +100,6 @@ impl FailureDetector {
     pub(super) fn name_owner_late(&mut self) {
         if self.name_conflict.is_some_and(|conflict| conflict.unproven && conflict.refused) {
             self.name_is_free();
-        }
-    }
-
-    /// The port of the owner refused a stream. A firewall can do that, too, but then datagrams may pass.
-    pub(super) fn name_owner_refused(&mut self) {
-        if let Some(conflict) = &mut self.name_conflict {
-            conflict.refused = true;
         }
     }
 

@@ -260,7 +260,7 @@ pub(super) mod measurement;
 pub(super) mod neighbor;
 pub(crate) mod query;
 mod round;
-mod silence;
+pub(super) mod silence;
 pub(super) mod sweep;
 pub(super) mod timing;
 pub(super) mod trust;

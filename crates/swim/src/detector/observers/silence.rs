@@ -38,6 +38,15 @@ const HASTY_PERIODS: u32 = 2;
 /// A reported member is pinged by at most about this many members in two detection times.
 const REPORTED_PINGED_BY: usize = 128;
 
+/// The search for further members that answer again after a heal.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Healing {
+    /// Pings that the acks of unreachable members have caused in this period.
+    rechecks: usize,
+    /// When a long silent member last answered.
+    healed: Option<Time>,
+}
+
 impl FailureDetector {
     /// A member is pinged. From here on, the wait for its answer is bounded.
     pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
@@ -64,10 +73,10 @@ impl FailureDetector {
         }
 
         self.change_link(id, LinkState::acked);
-        self.watch.healed = Some(cx.now);
+        self.healing.healed = Some(cx.now);
         // The network may have healed for other members too. Those not pinged in this period are next.
-        if self.watch.rechecks < RECHECKS_MAX {
-            self.watch.rechecks += RECHECKS_AFTER_ACK;
+        if self.healing.rechecks < RECHECKS_MAX {
+            self.healing.rechecks += RECHECKS_AFTER_ACK;
             let due = cx.now + self.timing.detection_time - self.timing.period;
             self.recheck(cx, due, RECHECKS_AFTER_ACK);
         }
@@ -75,7 +84,7 @@ impl FailureDetector {
 
     /// Once per period.
     pub(in crate::detector) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
-        self.watch.rechecks = 0;
+        self.healing.rechecks = 0;
         // An isolated node shows all members as unreachable already, and `watch.rs` sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
         if self.reach.is_alone() || !pings {
@@ -106,7 +115,7 @@ impl FailureDetector {
 
     /// Makes all long silent members due just after a heal. Otherwise each lost ping would cost a detection time.
     fn hasten_after_heal(&mut self, cx: &Context<'_>) {
-        if self.watch.healed < Some(cx.now - self.timing.period * HASTY_PERIODS)
+        if self.healing.healed < Some(cx.now - self.timing.period * HASTY_PERIODS)
             || self.spares_network(cx)
         {
             return;

@@ -44,10 +44,6 @@ pub(crate) struct Watch {
     pub(crate) alarm_until: Time,
     /// The hash of the table with which all subjects answered over a stream.
     pub(crate) streams_checked: Option<u64>,
-    /// Pings that the acks of unreachable members have caused in this period.
-    pub(super) rechecks: usize,
-    /// When a long silent member last answered.
-    pub(super) healed: Option<Time>,
     /// The earliest time for the next contact probes.
     next_contact_probe: Time,
 }
@@ -61,8 +57,6 @@ impl Watch {
             next_period: None,
             alarm_until: Time::ZERO,
             streams_checked: None,
-            rechecks: 0,
-            healed: None,
             next_contact_probe: now,
         }
     }

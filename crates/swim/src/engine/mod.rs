@@ -295,7 +295,21 @@ impl Engine {
                     }
                 }
                 Purpose::Relay(_, false) | Purpose::Leave | Purpose::Lease => {}
-                _ => self.detect(now, |detector, cx| detector.ping_late(cx, nonce, &ping)),
+                Purpose::Watch
+                | Purpose::Again(_)
+                | Purpose::Evidence
+                | Purpose::Query
+                | Purpose::ContactProbe
+                | Purpose::Recheck
+                | Purpose::DecidingRecheck
+                | Purpose::StreamCheck
+                | Purpose::LinkTest
+                | Purpose::Backoff
+                | Purpose::Probe
+                | Purpose::Verify
+                | Purpose::NameConflict => {
+                    self.detect(now, |detector, cx| detector.ping_late(cx, nonce, &ping))
+                }
             }
         }
     }

@@ -279,7 +279,18 @@ impl Context<'_> {
             // Already paid for.
             Purpose::DecidingRecheck => false,
             Purpose::Verify | Purpose::Relay(..) => true,
-            purpose => purpose.is_observation(),
+            Purpose::Watch
+            | Purpose::Again(_)
+            | Purpose::Evidence
+            | Purpose::Query
+            | Purpose::ContactProbe
+            | Purpose::Recheck
+            | Purpose::StreamCheck => true,
+            Purpose::Probe
+            | Purpose::NameConflict
+            | Purpose::Size(_)
+            | Purpose::Lease
+            | Purpose::Leave => false,
         };
         let is_repeated = path.awaited_since.is_some()
             && self.now < path.last_ping + self.config.period * RETRY_PERIODS;

@@ -31,7 +31,7 @@ impl FailureDetector {
         let record = self.records.known_mut(heartbeat.sender.id).filter(|_| is_member);
         if record.is_some_and(|record| record.link.heard(cx.now)) {
             // The new firewall may cover the other ports too.
-            self.records.iter_mut().for_each(|(_, record)| record.link.port.doubt());
+            self.records.iter_mut().for_each(|(_, record)| record.link.port.require_answer());
             self.watch.streams_checked = None;
         }
     }

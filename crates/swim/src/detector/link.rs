@@ -19,7 +19,7 @@ use headcount_heartbeat::{LinkCondition, LinkMeter, Phi, PhiSettings};
 use headcount_state::{MemberId, Time};
 
 use super::loss::LossScore;
-use super::observers::timing::{DATAGRAMS_LOST, LOSS_DOUBTFUL, Timing};
+use super::observers::timing::{COMMON_LOSS, DATAGRAMS_LOST, Timing};
 use super::port::Port;
 use super::record::Records;
 use crate::config::{Config, OBSERVERS};
@@ -301,7 +301,7 @@ impl Records {
         let (count, loss) = others.fold((0_u32, 0.0), |(count, loss), link| {
             (count + 1, loss + f64::from(link.condition().loss))
         });
-        let is_bad = loss > LOSS_DOUBTFUL * f64::from(count);
+        let is_bad = loss > COMMON_LOSS * f64::from(count);
         let mut changed = Vec::new();
         for (peer, record) in self.iter_mut() {
             let link = &mut record.link;

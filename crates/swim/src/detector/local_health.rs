@@ -1,4 +1,4 @@
-//! Local health: how much a node doubts itself (Lifeguard, section IV.A).
+//! Local health: how much a node distrusts itself (Lifeguard, section IV.A).
 //!
 //! ```text
 //!            probe answered  -1         0 .. max

@@ -8,7 +8,7 @@ use headcount_state::{Claim, MemberId, Reason, Time, Update};
 use crate::detector::FailureDetector;
 use crate::detector::link::LinkRecord;
 use crate::detector::local_health::LocalHealth;
-use crate::detector::observers::timing::LOSS_DOUBTFUL;
+use crate::detector::observers::timing::COMMON_LOSS;
 use crate::detector::record::HEARD_MAX;
 use crate::member::Observed;
 
@@ -97,7 +97,7 @@ impl FailureDetector {
 
     /// Whether ordinary pings pass, to `peer` and to others.
     pub(crate) fn pings_pass(&self, peer: MemberId) -> bool {
-        let to_others = self.own.is_sure() && self.own.loss_to_others(peer) < LOSS_DOUBTFUL;
+        let to_others = self.own.is_sure() && self.own.loss_to_others(peer) < COMMON_LOSS;
         to_others && !self.records.link(peer).has_lost_datagrams()
     }
 

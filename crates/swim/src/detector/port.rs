@@ -73,7 +73,7 @@ impl Port {
     }
 
     /// A new firewall may cover this port too. It has to answer again before its refusal counts.
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn require_answer(&mut self) {
         if matches!(self, Port::PresumedOpen | Port::Open | Port::Closed(..)) {
             *self = Port::Unknown;
         }

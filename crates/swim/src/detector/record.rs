@@ -1,10 +1,10 @@
-//! What this node knows about a member: one record for each member that it watches or doubts.
+//! What this node knows about a member: one record for each member that it pings or inquires about.
 //!
 //! ```text
 //!   heard ── a ping is missed ──> missed ── others are asked ──> asking ──> suspected ──> failed
 //!     ^                             │                                                       ^
 //!     └── an ack, at any stage      └─ three detection times ──> unreachable                │
-//!   any stage ── the verdict of another member is in doubt ──> verifying ───────────────────┘
+//!   any stage ── the verdict of another member is unconfirmed ──> verifying ────────────────┘
 //! ```
 //! All evidence belongs to one process at one address. The record ends when either changes, and when the member is no
 //! longer live.
@@ -23,7 +23,7 @@ use crate::config::Config;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::timers::{Timer, Timers};
 
-/// At most this many records of members that are not in doubt: those of the subjects, and some others.
+/// At most this many records of members without an open case: those of the subjects, and some others.
 pub(crate) const HEARD_MAX: usize = 64;
 
 /// What this node is doing about a member.
@@ -92,8 +92,8 @@ impl MemberRecord {
     }
 
     fn is_only_heard(&self, now: Time) -> bool {
-        let is_in_doubt = self.state.has_silence() || self.has_inquiry() || self.is_unreachable();
-        !is_in_doubt && self.will_until <= now
+        let has_open_case = self.state.has_silence() || self.has_inquiry() || self.is_unreachable();
+        !has_open_case && self.will_until <= now
     }
 }
 
@@ -171,7 +171,7 @@ impl Records {
         answered.max_by_key(|(_, record)| record.link.acked).map(|(id, _)| id)
     }
 
-    /// Once per period: drops the surplus of members that are not in doubt, those with the oldest acks first.
+    /// Once per period: drops the surplus of members without an open case, those with the oldest acks first.
     pub(super) fn trim(&mut self, now: Time) {
         if self.records.len() > HEARD_MAX {
             let mut heard = self.select(|record| record.is_only_heard(now));
@@ -291,8 +291,10 @@ impl LifeCycle for Records {
         let unanswered = silent().filter(|record| record.link.acked.is_none()).count();
         size.bounded("silences", silent().count(), size.members_max);
         size.bounded("unanswered", unanswered, size.members_max);
-        let in_doubt = self.records.len().saturating_sub(HEARD_MAX);
-        size.add_heap(in_doubt * size_of::<MemberRecord>() + self.due.len() * size_of::<Inquiry>());
+        let open_cases = self.records.len().saturating_sub(HEARD_MAX);
+        size.add_heap(
+            open_cases * size_of::<MemberRecord>() + self.due.len() * size_of::<Inquiry>(),
+        );
     }
 }
 
@@ -305,7 +307,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_member_with_the_oldest_ack_makes_room_unless_it_is_in_doubt() {
+    fn the_member_with_the_oldest_ack_makes_room_unless_it_has_an_open_case() {
         let mut records = Records::new(&Config::new(ClusterId::of("test")));
         let id = |number: u64| MemberId::of(&number.to_string());
         for number in 0..HEARD_MAX as u64 + 2 {

@@ -108,12 +108,12 @@ impl Verification {
 impl FailureDetector {
     /// Whether a claim that a live member is dead is accepted at once.
     pub(crate) fn trust(&self, cx: &Context<'_>, update: &Update) -> Trust {
-        self.doubt(cx, update).map_or(Trust::Accept, |_| Trust::VerifyFirst)
+        self.verification_length(cx, update).map_or(Trust::Accept, |_| Trust::VerifyFirst)
     }
 
     /// How long a claim must be verified, if at all. It must if it is old, closes a generation that others have
     /// forgotten, or was made before the member last answered. `observers/trust.rs` has further reasons.
-    fn doubt(&self, cx: &Context<'_>, update: &Update) -> Option<Length> {
+    fn verification_length(&self, cx: &Context<'_>, update: &Update) -> Option<Length> {
         let claim = update.claim;
         let dead = matches!(claim.status(), Status::Failed | Status::Closed);
         // A node that is no member judges nobody, and accepts what the others say.
@@ -146,7 +146,7 @@ impl FailureDetector {
             }
             return;
         }
-        let length = self.doubt(cx, update).unwrap_or(Length::Full);
+        let length = self.verification_length(cx, update).unwrap_or(Length::Full);
         let open =
             Verification { claim: update.clone(), pings: 0, acks: 0, length, is_postponed: false };
         self.records.open(subject, Inquiry::Verifying(open), cx.now);

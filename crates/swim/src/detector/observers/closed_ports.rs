@@ -43,7 +43,7 @@ impl FailureDetector {
         self.ping_subject(cx, id, Purpose::Evidence);
     }
 
-    /// Both ports have refused since. Returns the claim of the failure, unless this node is in doubt.
+    /// Both ports have refused since. Returns the claim of the failure, unless this node's condition is not normal.
     pub(crate) fn ports_closed(
         &mut self,
         cx: &Context<'_>,
@@ -71,7 +71,7 @@ impl FailureDetector {
     }
 
     /// Whether a failure must be verified in spite of its proof: it is old, or the process was heard later.
-    pub(crate) fn doubts_proof(&self, cx: &Context<'_>, update: &Update) -> bool {
+    pub(crate) fn proof_needs_verification(&self, cx: &Context<'_>, update: &Update) -> bool {
         let (made, heard) = (cx.now - update.age, cx.heartbeats.get(update.claim.id));
         update.age > cx.config.check_age || heard.is_some_and(|heartbeat| heartbeat.at > made)
     }

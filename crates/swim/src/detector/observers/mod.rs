@@ -19,7 +19,7 @@
 //! Begin with `lost_ping.rs`. `timing.rs` has the durations, and the numbers that several files share.
 //! `docs/detection.md` states the guarantees. D is the detection time, and T the period.
 //!
-//! Only acks show that a member is alive, because a member that cannot receive may still send. A node that doubts its
+//! Only acks show that a member is alive, because a member that cannot receive may still send. A node that cannot trust its
 //! own condition (`../condition.rs`) withholds accusations, but never discards an ack.
 //!
 //! # Rules
@@ -111,7 +111,7 @@
 //! - A lone node needs refusals that go on for D.
 //!   - Why: All firewalls may reload at once.
 //!   - Test: `blast-radius-mass-kill`.
-//! - A firewall on one port puts all ports in doubt.
+//! - A firewall on one port makes all ports unconfirmed.
 //!   - Why: It may cover them too.
 //!   - Test: `after_a_firewall_is_found_on_one_port_a_refusal_of_another_fails_no_member`.
 //! - A watcher objects to a verdict from refusals alone.

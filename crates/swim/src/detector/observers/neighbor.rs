@@ -68,14 +68,14 @@ impl CommonNeighbor {
         }
     }
 
-    fn plan(&self, now: Time, period: Duration, is_doubted: impl Fn(MemberId) -> bool) -> Plan {
+    fn plan(&self, now: Time, period: Duration, is_unconfirmed: impl Fn(MemberId) -> bool) -> Plan {
         let lately = now - period * KEPT_PERIODS;
         let CommonNeighbor { voucher, earlier_voucher, missed, searched } = *self;
         let known = voucher.filter(|(_, at)| *at >= lately).map(|(id, _)| id);
         let gap_start = Some(now - period * SEARCH_GAP_PERIODS);
         let is_too_soon = searched > gap_start && voucher.map(|(_, at)| at) > gap_start;
         let has_missed = missed >= Some(lately);
-        let needs_search = known.is_none_or(is_doubted) || (has_missed && !is_too_soon);
+        let needs_search = known.is_none_or(is_unconfirmed) || (has_missed && !is_too_soon);
         let earlier = earlier_voucher.filter(|_| has_missed && !needs_search);
         Plan { vouchers: [known, earlier], needs_search }
     }
@@ -113,9 +113,9 @@ impl FailureDetector {
         }
 
         let Plan { vouchers, needs_search } =
-            self.common_neighbor.plan(cx.now, self.timing.period, |id| self.is_doubted(id));
+            self.common_neighbor.plan(cx.now, self.timing.period, |id| self.is_unconfirmed(id));
         let may_ask =
-            |id: &MemberId| *id != subject && !chosen.contains(id) && !self.is_doubted(*id);
+            |id: &MemberId| *id != subject && !chosen.contains(id) && !self.is_unconfirmed(*id);
         let known: Vec<MemberId> = vouchers.into_iter().flatten().filter(may_ask).collect();
         let mut neighbors = Vec::new();
         if needs_search

@@ -188,8 +188,8 @@ impl FailureDetector {
             return answer(cx, &sender, Finding::Vouch, cx.now.since(acked), false);
         }
         // If UDP is blocked here, a lost datagram says nothing about the subject.
-        let is_doubtful = by_tunnel || self.records.link(id).needed_stream();
-        if is_doubtful && !refused && !cx.needs_stream(id) {
+        let may_lack_udp = by_tunnel || self.records.link(id).needed_stream();
+        if may_lack_udp && !refused && !cx.needs_stream(id) {
             self.try_port(cx, id, Purpose::Evidence);
         }
         if self.queries.join(id, sender, cx.stats) {

@@ -11,7 +11,7 @@
 //! A verdict needs a witness, and the rules in `lost_ping.rs` wait for one however long it takes. The rule here needs
 //! no peer and is no verdict: it changes no member table.
 //!
-//! Most nodes do not normally ping a given member, and must first hear of the doubt. That is why the guarantee of
+//! Most nodes do not normally ping a given member, and must first hear of its silence. That is why the guarantee of
 //! completeness allows 12 detection times.
 
 use headcount_state::{MemberId, Standing, Time};
@@ -194,14 +194,15 @@ impl FailureDetector {
         };
         let is_lasting =
             |id: &MemberId| self.suspicions.since(*id).is_some_and(|at| at + lasting <= cx.now);
-        let doubtful = self.reach.reported().chain(self.suspicions.suspects().filter(is_lasting));
+        let unconfirmed =
+            self.reach.reported().chain(self.suspicions.suspects().filter(is_lasting));
         let is_new = |id: &MemberId| {
             cx.table.is_peer(*id)
                 && !self.records.state(*id).has_silence()
                 && self.records.link(*id).acked.is_none_or(|at| at + lasting * 3 / 2 <= cx.now)
                 && !self.is_unreachable(*id)
         };
-        let due = doubtful.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);
+        let due = unconfirmed.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);
         for id in due.collect::<Vec<MemberId>>() {
             self.ping_subject(cx, id, Purpose::Recheck);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::config::Config;
 
-/// How far the ring is searched for observers when members in doubt are skipped. A member further
+/// How far the ring is searched for observers when unconfirmed members are skipped. A member further
 /// away does not observe.
 pub(crate) const REACH: usize = 32;
 
@@ -16,7 +16,7 @@ pub(crate) const CONFIRMED_FOR_LINK_TEST: usize = 2;
 pub(crate) const DATAGRAMS_LOST: u8 = 10;
 
 /// Loss to other members above which one lost ping says little. The ping is sent again.
-pub(crate) const LOSS_DOUBTFUL: f64 = 0.1;
+pub(crate) const COMMON_LOSS: f64 = 0.1;
 
 /// A node that loses more than this share of its pings has a lossy link itself. It starts no link test, and believes a
 /// verdict on its own link.

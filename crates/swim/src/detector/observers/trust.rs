@@ -36,7 +36,7 @@ struct Grounds {
     /// This node has found the member silent itself.
     is_silent_here: bool,
     has_bad_link: bool,
-    /// The cluster is large, and the accuser is an observer of the member that this node has had no reason to doubt.
+    /// The cluster is large, and the accuser is an observer of the member that this node has had no reason to distrust.
     has_credible_accuser: bool,
     /// So is another witness: of the suspicion before a verdict of silence, and otherwise of the verdict.
     has_credible_witness: bool,
@@ -128,12 +128,12 @@ fn credible_observers(
     is_named: impl Fn(MemberId) -> bool,
 ) -> impl Iterator<Item = MemberId> {
     let silent_since = verdict.evidence.map(|it| cx.now - verdict.age - it.last_ack_age);
-    let is_undoubted = move |id: &MemberId| {
+    let is_credible = move |id: &MemberId| {
         let alive = cx.table.get(*id).filter(|record| record.claim.status() == Status::Alive);
         alive.is_some_and(|record| Some(record.since) <= silent_since)
     };
     let observers = cx.table.live_before(verdict.claim.id).take(REACH);
-    observers.filter(move |id| is_named(*id)).filter(is_undoubted)
+    observers.filter(move |id| is_named(*id)).filter(is_credible)
 }
 
 #[cfg(test)]

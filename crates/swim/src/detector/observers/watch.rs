@@ -257,7 +257,7 @@ impl FailureDetector {
     }
 
     /// Whether a live member may be dead, as far as this node knows.
-    pub(crate) fn is_doubted(&self, id: MemberId) -> bool {
+    pub(crate) fn is_unconfirmed(&self, id: MemberId) -> bool {
         let record = self.records.get(id);
         let is_unvouched = record.investigation().is_some_and(|open| open.is_unvouched);
         is_unvouched || record.is_overdue() || self.suspicions.contains(id)

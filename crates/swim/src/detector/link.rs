@@ -117,9 +117,11 @@ impl LinkRecord {
                 self.lost_in_outage = self.lost;
             }
             self.port.answered();
-            (self.stream_check_at, self.stream_checks) = (Time::ZERO, 0);
+            self.stream_check_at = Time::ZERO;
+            self.stream_checks = 0;
             return;
         }
+
         self.lost = 0;
         self.lost_in_outage = 0;
         if answer.took <= answer.timeout {
@@ -296,12 +298,14 @@ impl Records {
         if links().all(is_usual) {
             return Vec::new();
         }
+
         // Where the other links lose pings too, the network is bad, and blocks nothing.
         let others = links().filter(|link| link.lost < DATAGRAMS_LOST);
         let (count, loss) = others.fold((0_u32, 0.0), |(count, loss), link| {
             (count + 1, loss + f64::from(link.condition().loss))
         });
         let is_bad = loss > COMMON_LOSS * f64::from(count);
+
         let mut changed = Vec::new();
         for (peer, record) in self.iter_mut() {
             let link = &mut record.link;

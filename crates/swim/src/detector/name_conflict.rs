@@ -66,6 +66,7 @@ impl FailureDetector {
             self.name_conflict = None;
             return false;
         }
+
         let begun = NameConflict { last_ack: cx.now, unproven: false, refused: false };
         let conflict = *self.name_conflict.get_or_insert(begun);
         let patience = match cx.has_observers() {
@@ -73,6 +74,7 @@ impl FailureDetector {
             true => cx.config.detection_time,
             false => SuspicionTimeout::new(cx.config, cx.table.live_len()).least(),
         };
+
         let silent = cx.now.since(conflict.last_ack) >= patience;
         match silent {
             false => self.ping_name_owner(cx),
@@ -84,7 +86,8 @@ impl FailureDetector {
 
     /// Pings the owner by datagram and by stream: one of the two may be blocked.
     fn ping_name_owner(&mut self, cx: &mut Context<'_>) {
-        let (id, patience) = (cx.table.own_id(), cx.config.detection_time);
+        let id = cx.table.own_id();
+        let patience = cx.config.detection_time;
         cx.ping(id, Purpose::NameConflict, cx.config.period / 2, patience);
         self.ping_by_stream(cx, id, Purpose::NameConflict);
     }

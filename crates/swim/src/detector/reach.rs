@@ -70,11 +70,13 @@ impl Reach {
         if before == about || (before.is_empty() && self.reports.len() >= REPORTERS_MAX) {
             return Vec::new();
         }
+
         let new = |id: &&MemberId| !before.contains(id);
         let mut changed: Vec<MemberId> = about.iter().filter(new).copied().collect();
         for id in &changed {
             self.reporters.entry(*id).or_default().insert(reporter);
         }
+
         let gone: Vec<MemberId> = before.iter().filter(|id| !about.contains(id)).copied().collect();
         for id in &gone {
             if let Some(reporters) = self.reporters.get_mut(id) {
@@ -85,6 +87,7 @@ impl Reach {
             }
         }
         changed.extend(gone);
+
         if about.is_empty() {
             self.reports.remove(&reporter);
         } else {
@@ -161,6 +164,7 @@ impl FailureDetector {
     /// Once per period: measures bad links again, and reports members that stay unreachable.
     pub(crate) fn follow_reach(&mut self, cx: &mut Context<'_>) {
         self.records.trim(cx.now);
+
         let alone = cx.isolated && cx.now.since(cx.last_heard) >= cx.config.detection_time;
         if alone && !self.reach.alone {
             let peers = cx.table.live().map(|record| record.id());
@@ -169,6 +173,7 @@ impl FailureDetector {
             self.conclusions.extend(peers.into_iter().map(Conclusion::Unreachable));
             self.reach.alone = true;
         }
+
         if !self.may_accuse(cx) {
             return;
         }
@@ -217,6 +222,7 @@ impl FailureDetector {
         if cx.now < self.reach.next_report || !cx.table.is_member() {
             return;
         }
+
         // Nobody has vouched for a silent subject, so the other members must hear of it without delay.
         let subjects = self.watch.subjects.iter().copied();
         let silent = subjects.filter(|id| self.records.get(*id).is_overdue()).collect();

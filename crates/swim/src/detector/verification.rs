@@ -131,7 +131,8 @@ impl FailureDetector {
         if cx.has_observers() {
             return self.weigh_verdict(cx, update, record);
         }
-        let (life, made) = (record.claim.life(), cx.now - update.age);
+        let life = record.claim.life();
+        let made = cx.now - update.age;
         let heard = cx.heartbeats.get(claim.id)?;
         (heard.at > made && heard.life.instance == life.instance && heard.life >= life)
             .then_some(Length::Full)
@@ -192,11 +193,13 @@ impl FailureDetector {
         subject: MemberId,
         open: &mut Verification,
     ) -> Option<Time> {
-        let (period, observers) = (cx.config.period, cx.has_observers());
+        let period = cx.config.period;
+        let observers = cx.has_observers();
         let lately = cx.now - self.timing.detection_time;
         if open.length == Length::BriefUnlessDisputed && self.own.refutation >= Some(lately) {
             open.length = Length::Full;
         }
+
         let answer_time = if observers { self.timing.floor() } else { period };
         let refuses = self.records.link(subject).refuses();
         if let Some(wait) = open.next_ping(period, answer_time, refuses) {
@@ -207,6 +210,7 @@ impl FailureDetector {
             }
             return Some(cx.now + wait);
         }
+
         // A running member refutes the claim, which every frame to it carried. If the claim is true or the refutation
         // is lost, tables differ and the claim comes again.
         self.conclude(match open.is_alive() {

@@ -91,6 +91,7 @@ impl Backoff {
     fn next_turn(&mut self, cx: &Context<'_>) -> Option<MemberId> {
         let interval = cx.config.detection_time / PINGS_PER_DETECTION_TIME;
         self.next_ping = cx.now + interval.min(cx.config.period / 2);
+
         // Members take turns. This node gets no gossip, so without TCP only its own pings can find a dead host.
         let last = self.last_pinged.unwrap_or(cx.table.own_id());
         let next = cx.table.live_after(last).chain([last]).find(|id| cx.table.is_peer(*id));
@@ -115,12 +116,14 @@ impl FailureDetector {
         else {
             return false;
         };
+
         if self.accepts_accusation(update) {
             return true;
         }
         if claim.status() == Status::Suspect {
             return false;
         }
+
         let is_own_link_bad =
             update.evidence.is_some_and(|evidence| evidence.reason == Reason::Link)
                 && self.own.loss_to_others(claim.id) > OWN_LOSS_MAX;
@@ -128,6 +131,7 @@ impl FailureDetector {
             self.count_verdict(cx, update);
             return false;
         }
+
         // This node may have refuted a suspicion since, which would bring it back. So it declares itself failed.
         let newer = if own.claim.version > claim.version { own.claim } else { claim };
         let claim = Update { claim: newer.with_status(Status::Failed), ..update.clone() };

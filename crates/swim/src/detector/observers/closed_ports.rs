@@ -57,10 +57,12 @@ impl FailureDetector {
         if !is_same || self.records.link(id).needed_stream() {
             return None;
         }
+
         self.records.entry(id).will_until = Time::ZERO;
         if !cx.table.is_member() || self.condition(cx) != Condition::Normal {
             return None;
         }
+
         let link = &mut self.records.entry(id).link;
         link.port.refused(cx.now, false);
         link.refuses().then(|| Update {
@@ -72,7 +74,8 @@ impl FailureDetector {
 
     /// Whether a failure must be verified in spite of its proof: it is old, or the process was heard later.
     pub(crate) fn proof_needs_verification(&self, cx: &Context<'_>, update: &Update) -> bool {
-        let (made, heard) = (cx.now - update.age, cx.heartbeats.get(update.claim.id));
+        let made = cx.now - update.age;
+        let heard = cx.heartbeats.get(update.claim.id);
         update.age > cx.config.check_age || heard.is_some_and(|heartbeat| heartbeat.at > made)
     }
 }

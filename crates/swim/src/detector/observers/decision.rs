@@ -58,6 +58,7 @@ pub(super) enum Decision {
 
 pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decision {
     let Findings { is_confirmed, is_last_round, refusal, suspect_at, fail_at, .. } = *findings;
+
     // A closed port need not wait for the detection time.
     if let Some(refusal) = refusal {
         if now < refusal.pinged_until {
@@ -77,6 +78,7 @@ pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decisio
             };
         }
     }
+
     // Silence proves nothing while the fault may be here. A suspicion that the cluster knows of still needs an end.
     if !findings.may_accuse {
         return if findings.is_suspected { Decision::Postpone } else { Decision::Drop };
@@ -84,6 +86,7 @@ pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decisio
     if !is_confirmed && !findings.is_pair {
         return Decision::Insist;
     }
+
     if is_last_round && now >= fail_at {
         let is_refused = refusal.is_some_and(|refusal| refusal.is_disputed);
         return Decision::Fail(if is_refused { Reason::Refused } else { Reason::Silent });
@@ -92,6 +95,7 @@ pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decisio
         // An answer moved the deadline a little. That is worth no new round.
         return Decision::Wait(fail_at);
     }
+
     // A brief pause ends before the cluster hears of it.
     if now < suspect_at { Decision::AskAgain(suspect_at) } else { Decision::Suspect }
 }

@@ -127,6 +127,7 @@ impl Measurement {
         // The ping may belong to an earlier measurement.
         let Some(place) = self.unanswered.iter().position(|at| *at == sent) else { return false };
         self.unanswered.remove(place);
+
         if by_tunnel && is_late {
             self.acked_late = self.acked_late.map(|count| count + 1);
             return false;
@@ -136,6 +137,7 @@ impl Measurement {
             self.before_tunnel = place;
             self.acked_late = self.acked_late.map(|count| count + place as u32);
         }
+
         self.acked += 1;
         self.acked_late = self.acked_late.filter(|_| by_tunnel);
         self.first_acked.get_or_insert(sent);
@@ -218,11 +220,13 @@ impl FailureDetector {
         if sender.is_some() {
             self.mark_tested(cx.now, subject);
         }
+
         let running = self.measurements.open.contains_key(&subject);
         if !running && self.measurements.open.len() >= MEASUREMENTS_MAX {
             cx.stats.queries_dropped += u64::from(sender.is_some());
             return;
         }
+
         if !running {
             self.records.entry(subject).state.measurement_began(cx.now);
         }
@@ -285,6 +289,7 @@ impl FailureDetector {
         let is_valid = measurement.sent == PINGS && self.may_accuse(cx);
         let own_loss = self.own.loss_to_others(subject);
         let finding = if is_valid { finding(acks, own_loss) } else { Finding::Abstain };
+
         let last_ack = self.records.link(subject).acked;
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
@@ -308,9 +313,11 @@ impl FailureDetector {
                 && !self.is_behind_full_queue(cx, subject);
             self.change_link(subject, |state| state.measurement_failed(cx.now, fault, is_to_blame));
         }
+
         if finding == Finding::Confirm && self.watch.subjects.contains(&subject) {
             self.start_link_test(cx, subject, measurement.life);
         }
+
         // The fault may be over, also if a single ping was lost since. Without a new measurement, the member would stay
         // unreachable until its next regular ping.
         let has_one_loss =

@@ -75,6 +75,7 @@ impl CommonNeighbor {
         let gap_start = Some(now - period * SEARCH_GAP_PERIODS);
         let is_too_soon = searched > gap_start && voucher.map(|(_, at)| at) > gap_start;
         let has_missed = missed >= Some(lately);
+
         let needs_search = known.is_none_or(is_unconfirmed) || (has_missed && !is_too_soon);
         let earlier = earlier_voucher.filter(|_| has_missed && !needs_search);
         Plan { vouchers: [known, earlier], needs_search }
@@ -117,6 +118,7 @@ impl FailureDetector {
         let may_ask =
             |id: &MemberId| *id != subject && !chosen.contains(id) && !self.is_unconfirmed(*id);
         let known: Vec<MemberId> = vouchers.into_iter().flatten().filter(may_ask).collect();
+
         let mut neighbors = Vec::new();
         if needs_search
             && stage == Stage::Rest

@@ -164,10 +164,11 @@ impl FailureDetector {
             cx.stats.queries_dropped += 1;
             return;
         };
-        let (silent_since, may_gossip) =
-            (cx.now - since, cx.address_for_records(sender, from).is_some());
+        let silent_since = cx.now - since;
+        let may_gossip = cx.address_for_records(sender, from).is_some();
         let sender =
             QuerySender { id: sender, address, nonce, since: silent_since, may_gossip, by_tunnel };
+
         let id = subject.id;
         let life = cx.table.live_life(id).filter(|life| Target::of(id, *life) == subject);
         let Some(life) = life.filter(|_| cx.table.is_member()) else {
@@ -179,6 +180,7 @@ impl FailureDetector {
         if link_test {
             return self.measure(cx, id, life, Some(sender));
         }
+
         let by_observer = cx.ring().is_near(id, REACH, sender.id);
         let record = self.records.entry(id);
         let confirmed = record.last_query.and_then(|last| last.confirmed);
@@ -187,6 +189,7 @@ impl FailureDetector {
             record.last_query = None;
             return answer(cx, &sender, Finding::Vouch, cx.now.since(acked), false);
         }
+
         // If UDP is blocked here, a lost datagram says nothing about the subject.
         let may_lack_udp = by_tunnel || self.records.link(id).needed_stream();
         if may_lack_udp && !refused && !cx.needs_stream(id) {
@@ -195,6 +198,7 @@ impl FailureDetector {
         if self.queries.join(id, sender, cx.stats) {
             return;
         }
+
         let (due, second_ping_until) = match refused {
             true => {
                 let wait = self.short_answer_time(id);
@@ -229,6 +233,7 @@ impl FailureDetector {
                 self.queries.open(id, query, due, cx.stats);
                 continue;
             }
+
             let current = cx.table.live_life(id) == Some(query.life);
             let silent = current && self.may_accuse(cx);
             let record = self.records.entry(id);
@@ -238,6 +243,7 @@ impl FailureDetector {
             if silent && let Some(last) = &mut record.last_query {
                 last.confirmed = Some(cx.now);
             }
+
             let finding = if silent { Finding::Confirm } else { Finding::Abstain };
             let disputes = refused && cx.now < record.will_until;
             for sender in &query.senders {

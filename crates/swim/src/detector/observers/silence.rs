@@ -153,6 +153,7 @@ impl FailureDetector {
         let silent = self.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
         let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
         silent.sort_unstable();
+
         for (_, id) in silent.into_iter().take(count) {
             let record = self.records.entry(id);
             let is_overdue = record.is_overdue();
@@ -160,6 +161,7 @@ impl FailureDetector {
             // jitter could make it miss that check.
             let wait = if is_overdue { self.timing.detection_time } else { self.timing.floor() };
             record.state.schedule_ping(cx.now + wait);
+
             let end_of_wait =
                 record.state.silent_since().map(|since| since + self.timing.unreachable());
             let is_deciding = !is_overdue
@@ -170,6 +172,7 @@ impl FailureDetector {
             // them reach would be tested without end.
             let is_left_to_others =
                 (is_swept || self.reach.is_reported(id)) && !self.watch.subjects.contains(&id);
+
             if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
                 for _ in 0..DECIDING_RECHECKS {
                     self.ping_subject(cx, id, Purpose::DecidingRecheck);
@@ -185,13 +188,15 @@ impl FailureDetector {
     /// Pings the members that peers report as unreachable, and suspects without a verdict. Each node has its own
     /// period for that, and a longer interval in a large cluster. A member that answers is pinged every second time.
     fn ping_reported(&mut self, cx: &mut Context<'_>, period: i64) {
-        let (own, lasting) = (cx.table.own_id(), self.timing.detection_time * 2);
+        let own = cx.table.own_id();
+        let lasting = self.timing.detection_time * 2;
         let interval = lasting.div_duration_f64(self.timing.period) as u64
             * cx.table.live_len().div_ceil(REPORTED_PINGED_BY).max(1) as u64;
         let is_turn = |id: &MemberId| {
             let offset = own.as_u64() ^ id.as_u64();
             offset.wrapping_add_signed(period).is_multiple_of(interval)
         };
+
         let is_lasting =
             |id: &MemberId| self.suspicions.since(*id).is_some_and(|at| at + lasting <= cx.now);
         let unconfirmed =
@@ -202,6 +207,7 @@ impl FailureDetector {
                 && self.records.link(*id).acked.is_none_or(|at| at + lasting * 3 / 2 <= cx.now)
                 && !self.is_unreachable(*id)
         };
+
         let due = unconfirmed.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);
         for id in due.collect::<Vec<MemberId>>() {
             self.ping_subject(cx, id, Purpose::Recheck);

@@ -65,6 +65,7 @@ fn weigh(grounds: &Grounds) -> Option<Length> {
         Some(Reason::Link | Reason::Refused) => is_witnessed && condition == Condition::Normal,
         None => false,
     };
+
     // When a partition heals, one of its many verdicts may match a ping that this node lost by chance.
     if !is_contradicted && (is_supported || (grounds.is_silent_here && !is_disputed)) {
         None
@@ -85,18 +86,23 @@ impl FailureDetector {
         verdict: &Update,
         held: Record<'_>,
     ) -> Option<Length> {
-        let (id, timing, life) = (verdict.claim.id, &self.timing, held.claim.life());
-        let (made, record) = (cx.now - verdict.age, self.records.get(id));
+        let id = verdict.claim.id;
+        let timing = &self.timing;
+        let life = held.claim.life();
+        let made = cx.now - verdict.age;
+        let record = self.records.get(id);
         let reason = verdict.evidence.map(|evidence| evidence.reason);
         let heard = cx.heartbeats.get(id);
         let heard = heard.filter(|it| it.life.instance == life.instance && it.life >= life);
         let confirmed = record.last_query.and_then(|query| query.confirmed);
         let suspected = self.suspicions.running_since(id, verdict.claim.version);
+
         // An accuser that may be partitioned names no witness in a verdict of silence, which older releases rely on.
         let witnessed =
             if reason == Some(Reason::Silent) { held.evidence } else { verdict.evidence };
         let is_witness = |id| witnessed.is_some_and(|it: Evidence| it.witnesses.contains(id));
         let is_accuser = |id| Some(id) == verdict.accuser;
+
         weigh(&Grounds {
             reason,
             condition: self.condition(cx),

@@ -96,6 +96,7 @@ impl FailureDetector {
         self.watch.clock.slew(cx.now);
         self.update_subjects(cx);
         let period = self.watch.period(cx.now);
+
         if cx.table.is_member() {
             if let Some(subject) = self.watch.subject(period) {
                 self.ping_subject(cx, subject, Purpose::Watch);
@@ -105,6 +106,7 @@ impl FailureDetector {
             self.check_inbound(cx);
         }
         self.follow_silences(cx, period);
+
         let next = self.watch.subject(period + 1).map_or(0.5, offset);
         let due = self.watch.clock.when(cx.now, period + 1, next);
         self.watch.next_period = Some(period + 1);
@@ -195,7 +197,9 @@ impl FailureDetector {
         if self.watch.streams_checked == state {
             return;
         }
-        let (mut opened, mut all) = (0, true);
+
+        let mut opened = 0;
+        let mut all = true;
         let small = cx.table.live_len() <= 2 * OBSERVERS + 1;
         let count = if small { 2 * OBSERVERS } else { OBSERVERS };
         for id in cx.table.live_after(cx.table.own_id()).take(count) {
@@ -231,7 +235,9 @@ impl FailureDetector {
         if !is_due && self.watch.alarm_until < cx.now {
             return;
         }
-        let (is_unanswered, lately) = (self.is_unanswered(cx), cx.now - self.timing.patience());
+
+        let is_unanswered = self.is_unanswered(cx);
+        let lately = cx.now - self.timing.patience();
         let is_new = |id: &MemberId| {
             let record = self.records.get(*id);
             // Such a node opens no investigation for a missed ping. A member that it hears may yet answer.
@@ -240,6 +246,7 @@ impl FailureDetector {
             let is_dealt_with = record.has_inquiry() || (is_futile && record.is_missed());
             !is_dealt_with && !self.suspicions.contains(*id)
         };
+
         let mut members = self.records.select(|record| is_wide && record.link.acked.is_some());
         members.retain(is_new);
         let ring = cx.table.live_after(cx.table.own_id());

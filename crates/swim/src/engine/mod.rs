@@ -21,6 +21,7 @@ mod bootstrap;
 #[cfg(feature = "calibration")]
 mod calibration;
 pub(crate) mod facts;
+mod frames;
 pub(crate) mod host_contact;
 mod inspect;
 mod isolation;

@@ -173,7 +173,7 @@ mod tests {
         for (number, update) in all.iter().enumerate().step_by(10) {
             let accuser = Some(all[number + 1].claim.id);
             let claim = update.claim.with_status(Status::Suspect);
-            engine.apply_update(Time::ZERO, &Update { accuser, ..Update::claim(claim) });
+            engine.apply_or_verify(Time::ZERO, &Update { accuser, ..Update::claim(claim) });
         }
         assert_eq!(engine.spread.queued() as u64, MEMBERS / 10);
         assert!(
@@ -185,7 +185,7 @@ mod tests {
         engine.spread.clear();
         for update in all.iter().step_by(10) {
             let failed = update.claim.with_status(Status::Failed);
-            engine.apply_with(Time::ZERO, &Update::claim(failed), Trust::Accept);
+            engine.apply_unless_forbidden(Time::ZERO, &Update::claim(failed), Trust::Accept);
         }
         assert_eq!(engine.shared.table.occupancy().tombstones as u64, MEMBERS / 10);
         assert!(

@@ -269,7 +269,7 @@ impl Engine {
         self.spread.set_muted(skip_gossip);
         for update in updates {
             let before = logging::before_merge(&self.shared.table, update.claim.id);
-            if self.apply_update(now, update) == SenderNeeds::Correction {
+            if self.apply_or_verify(now, update) == SenderNeeds::Correction {
                 self.stream_handlers.outdated(id, update.claim.id);
             }
             logging::after_merge(&self.shared.table, update.claim.id, before, sender);

@@ -223,7 +223,7 @@ impl Engine {
                 self.stop_missing(id);
                 self.shared.table.drop_address(id);
                 if recorded.is_some_and(|claim| claim.status() < Status::Left) {
-                    self.apply_with(now, &fact, Trust::Accept);
+                    self.apply_unless_forbidden(now, &fact, Trust::Accept);
                 }
             }
             // The member has returned. If the table still has its failure, gossip corrects that.
@@ -237,7 +237,7 @@ impl Engine {
         let table = &self.shared.table;
         if table.standing() == Standing::Member && !self.shared.leaving && !claim.is_live() {
             if table.get(claim.id).is_some_and(|own| own.claim.version < claim.version) {
-                self.apply_with(
+                self.apply_unless_forbidden(
                     now,
                     &Update::claim(claim.with_status(Status::Left)),
                     Trust::Accept,

@@ -179,7 +179,7 @@ impl Engine {
         ) && let Some(own) = own_record(&self.shared.table)
         {
             let ended = Update::claim(own.claim.with_status(Status::Left));
-            self.apply_with(now, &ended, Trust::Accept);
+            self.apply_unless_forbidden(now, &ended, Trust::Accept);
         }
     }
 
@@ -193,7 +193,7 @@ impl Engine {
             let record = self.shared.table.get(id).map(|record| record.claim);
             if let Some(claim) = record.filter(|claim| claim.status() < Status::Left) {
                 let evicted = Update::claim(claim.with_status(Status::Evicted));
-                self.apply_with(now, &evicted, Trust::Accept);
+                self.apply_unless_forbidden(now, &evicted, Trust::Accept);
             }
             self.forget_banned(now, id);
         }

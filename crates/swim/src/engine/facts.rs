@@ -34,50 +34,51 @@ impl Engine {
         StoredFacts {
             epoch: settings.epoch(),
             ordinary: Facts { members, ..settings.ordinary().list() },
-            doubtful: Facts { members: recalled, ..settings.doubtful().list() },
+            doubtful: Facts { members: recalled, ..settings.unconfirmed().list() },
         }
     }
 
     /// Whether this process has met a member on another host.
     #[doc(hidden)]
     pub fn has_met_peer(&self) -> bool {
-        self.facts.doubts.has_met_peer()
+        self.facts.confirmation.has_met_peer()
     }
 
     /// Adds facts of an earlier run. Call it on a new engine.
     #[doc(hidden)]
     pub fn restore_facts(&mut self, now: Time, stored: StoredFacts) {
-        let (StoredFacts { epoch, ordinary, doubtful }, clocks) = (stored, self.clocks(now));
-        self.facts.settings.restore(clocks, epoch, &ordinary, &doubtful);
+        let (StoredFacts { epoch, ordinary, doubtful: unconfirmed }, clocks) =
+            (stored, self.clocks(now));
+        self.facts.settings.restore(clocks, epoch, &ordinary, &unconfirmed);
         self.enforce_settings(now);
         ordinary.members.iter().for_each(|update| self.merge_member_fact(now, update));
-        self.facts.doubts.recalled.extend(doubtful.members);
+        self.facts.confirmation.recalled.extend(unconfirmed.members);
         self.update_timers(now);
     }
 
-    /// The doubtful bans and parameters, which this node applies but sends to no peer.
+    /// The unconfirmed bans and parameters, which this node applies but sends to no peer.
     #[doc(hidden)]
     pub fn doubtful_settings(&self) -> Facts {
-        self.facts.settings.doubtful().list()
+        self.facts.settings.unconfirmed().list()
     }
 
-    /// Lets a new session apply the [doubtful settings](Engine::doubtful_settings) of its agent. The session never sends
+    /// Lets a new session apply the [unconfirmed settings](Engine::doubtful_settings) of its agent. The session never sends
     /// them. If the agent accepts them, they reach the session as ordinary facts.
     #[doc(hidden)]
     pub fn borrow_doubtful_settings(&mut self, now: Time, settings: &Facts) {
         self.wake(now);
-        if self.facts.doubts.borrow() {
+        if self.facts.confirmation.borrow() {
             let clocks = self.clocks(now);
-            self.facts.settings.borrow_doubtful(clocks, settings);
+            self.facts.settings.borrow_unconfirmed(clocks, settings);
             self.enforce_settings(now);
             self.update_timers(now);
         }
     }
 
-    /// Describes the doubtful facts that this node has dropped, once.
+    /// Describes the unconfirmed facts that this node has dropped, once.
     #[doc(hidden)]
     pub fn take_dropped_facts(&mut self) -> Option<String> {
-        self.facts.doubts.dropped.take()
+        self.facts.confirmation.dropped.take()
     }
 
     /// Starts with the bans of an earlier run. Call it on a new engine. Changes with a larger epoch override them.
@@ -122,43 +123,43 @@ impl Engine {
         if is_evicted || !attributes.is_some_and(|attributes| is_other_host(table, attributes)) {
             return;
         }
-        self.follow_doubts(now);
+        self.follow_confirmation(now);
         let is_first = !self.has_met_peer();
-        if self.facts.doubts.meet(now, is_established) {
+        if self.facts.confirmation.meet(now, is_established) {
             (self.facts.source, self.facts.fetches.needs_parameters) =
                 (FactsSource::default(), true);
-            self.drop_doubtful_facts(now);
+            self.drop_unconfirmed_facts(now);
         } else if is_first {
             self.miss_stored_failures(now, peer);
         }
     }
 
-    /// Whether a peer is evicted, by this claim about it, or else by a ban that is not doubtful.
+    /// Whether a peer is evicted, by this claim about it, or else by a confirmed ban.
     pub(super) fn is_evicted(&self, peer: MemberId, claim: Option<Claim>) -> bool {
         let settings = &self.facts.settings;
         match claim {
             Some(claim) => claim.status() == Status::Evicted,
-            None => settings.is_banned(peer) && !settings.doubts_ban(peer),
+            None => settings.is_banned(peer) && !settings.is_ban_unconfirmed(peer),
         }
     }
 
-    fn drop_doubtful_facts(&mut self, now: Time) {
+    fn drop_unconfirmed_facts(&mut self, now: Time) {
         let clocks = self.clocks(now);
-        let (bans, parameters) = self.facts.settings.drop_doubtful(clocks);
+        let (bans, parameters) = self.facts.settings.drop_unconfirmed(clocks);
         let mut dropped: Vec<String> =
             bans.iter().map(|ban| format!("the ban of {}", ban.name)).collect();
         dropped.extend(parameters.map(|it| format!("the detection time {:?}", it.detection_time)));
         let missing = self.drop_recalled();
         dropped.extend((missing > 0).then(|| format!("the list of missing members ({missing})")));
-        self.facts.doubts.dropped = (!dropped.is_empty()).then(|| dropped.join(", "));
+        self.facts.confirmation.dropped = (!dropped.is_empty()).then(|| dropped.join(", "));
         self.enforce_settings(now);
     }
 
-    /// Makes the doubtful facts ordinary when their time has come.
-    pub(super) fn follow_doubts(&mut self, now: Time) {
-        if self.facts.doubts.accepts(now) {
+    /// Makes the unconfirmed facts ordinary when their time has come.
+    pub(super) fn follow_confirmation(&mut self, now: Time) {
+        if self.facts.confirmation.accepts(now) {
             let clocks = self.clocks(now);
-            self.facts.settings.accept_doubtful(clocks);
+            self.facts.settings.accept_unconfirmed(clocks);
         }
         self.miss_recalled(now);
     }
@@ -263,7 +264,7 @@ impl Engine {
         let translated = older::message(heartbeat, hello, known_epoch);
         let message = message.unwrap_or(&translated);
         let is_newcomer =
-            is_joining && (self.epoch() == 0 || !self.facts.doubts.is_established(now));
+            is_joining && (self.epoch() == 0 || !self.facts.confirmation.is_established(now));
         self.meet(now, heartbeat.sender.id, hello.own.as_ref(), message.is_established);
         let adopts = is_newcomer || theirs > self.facts.settings.parameters_to_send();
         self.merge_facts(now, theirs, adopts, message);

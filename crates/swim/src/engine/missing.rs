@@ -43,7 +43,11 @@ impl Engine {
         // Peers would refuse the whole frame that has invalid attributes.
         if attributes.check().is_ok() {
             let attributes = Some(Arc::new(attributes.with_digest()));
-            self.facts.doubts.recalled.push(Update { attributes, age, ..Update::claim(claim) });
+            self.facts.confirmation.recalled.push(Update {
+                attributes,
+                age,
+                ..Update::claim(claim)
+            });
             self.view.replacements.restore(claim.id, age.is_zero());
         }
     }
@@ -75,7 +79,7 @@ impl Engine {
     /// Whether the members of [`Engine::restore_member`] still have time to appear.
     #[doc(hidden)]
     pub fn awaits_restored_members(&self) -> bool {
-        !self.facts.doubts.recalled.is_empty() && !self.facts.doubts.has_waited
+        !self.facts.confirmation.recalled.is_empty() && !self.facts.confirmation.has_waited
     }
 
     /// Whether this node has learned which members were missing before it started.
@@ -85,24 +89,24 @@ impl Engine {
         !self.awaits_restored_members() && (self.facts.source.is_known() || is_alone())
     }
 
-    /// The doubtful claims of the state file, with their present ages.
+    /// The unconfirmed claims of the state file, with their present ages.
     pub(super) fn recalled(&self, now: Time) -> impl Iterator<Item = Update> {
         let uptime = now.since(self.shared.started);
         let aged = move |it: &Update| Update { age: it.age.saturating_add(uptime), ..it.clone() };
-        self.facts.doubts.recalled.iter().map(aged)
+        self.facts.confirmation.recalled.iter().map(aged)
     }
 
     /// Counts the members of the state file as missing once they have had a detection time to appear. They become facts
-    /// when they are no longer doubtful.
+    /// when they are accepted.
     pub(super) fn miss_recalled(&mut self, now: Time) {
-        let doubts = &mut self.facts.doubts;
-        if doubts.recalled.is_empty()
+        let confirmation = &mut self.facts.confirmation;
+        if confirmation.recalled.is_empty()
             || now.since(self.shared.started) < self.shared.config.detection_time
         {
             return;
         }
-        let is_accepted = doubts.is_decided();
-        if std::mem::replace(&mut doubts.has_waited, true) && !is_accepted {
+        let is_accepted = confirmation.is_decided();
+        if std::mem::replace(&mut confirmation.has_waited, true) && !is_accepted {
             return;
         }
         self.facts.changes += 1;
@@ -117,7 +121,7 @@ impl Engine {
             }
         }
         if is_accepted {
-            self.facts.doubts.recalled = Vec::new();
+            self.facts.confirmation.recalled = Vec::new();
         }
         if self.facts.hash() != hash {
             self.facts.fetches.announce(&self.shared.at(now));
@@ -142,7 +146,7 @@ impl Engine {
 
     /// Drops the members of the state file. Returns how many of them it listed as missing.
     pub(super) fn drop_recalled(&mut self) -> usize {
-        let recalled = std::mem::take(&mut self.facts.doubts.recalled);
+        let recalled = std::mem::take(&mut self.facts.confirmation.recalled);
         for id in recalled.iter().map(|update| update.claim.id) {
             let has_failed =
                 self.facts.members.claim(id).is_some_and(|it| it.status() == Status::Failed);
@@ -173,7 +177,7 @@ impl Engine {
             Status::Failed | Status::Closed => {
                 Update { claim: claim.with_status(Status::Failed), ..record.update(now) }
             }
-            Status::Evicted if self.facts.settings.doubts_ban(id) => return,
+            Status::Evicted if self.facts.settings.is_ban_unconfirmed(id) => return,
             Status::Left | Status::Evicted => {
                 Update { claim: claim.with_status(Status::Left), ..record.bare_update(now) }
             }
@@ -269,7 +273,7 @@ impl Engine {
 
     /// A banned member is not missing, and stays forgotten after its ban.
     pub(super) fn forget_banned(&mut self, now: Time, id: MemberId) {
-        if !self.facts.settings.doubts_ban(id) {
+        if !self.facts.settings.is_ban_unconfirmed(id) {
             self.forget_failure(now, id);
         }
     }

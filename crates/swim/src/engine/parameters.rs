@@ -42,7 +42,9 @@ impl Engine {
     pub(super) fn parameters_hash(&self, now: Time) -> u32 {
         let own = self.facts.settings.parameters_to_send();
         let usual = Parameters { epoch: own.epoch, ..self.facts.default_parameters };
-        match own == usual || own.changed_by.is_some() || !self.facts.doubts.has_long_had_peer(now)
+        match own == usual
+            || own.changed_by.is_some()
+            || !self.facts.confirmation.has_long_had_peer(now)
         {
             true => 0,
             false => own.digest(),

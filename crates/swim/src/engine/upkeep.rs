@@ -97,7 +97,7 @@ impl Engine {
         if missing >= live {
             self.expect_successor(now);
         }
-        self.follow_doubts(now);
+        self.follow_confirmation(now);
         self.expire_parameter_difference(now);
         self.facts.members.expire(now, self.shared.config.missing_ttl);
         self.report_partitions(now, patience);

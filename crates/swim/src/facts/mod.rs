@@ -5,12 +5,12 @@
 //!   a command ── a larger epoch in acks ──┐
 //!   some acks ── another hash ────────────┼─> fetch the facts that differ ──> merge ──> in force
 //!   a join ───────────────────────────────┘                                     ^
-//!   state file ──> doubtful facts ── unless the first peers are established ────┘
+//!   state file ──> unconfirmed facts ── unless the first peers are established ─┘
 //! ```
 //! A node takes facts only from the answer on a stream that it opened itself, to a seed or to a member at its recorded
 //! address. It never believes a claim that a member was evicted, but only the ban.
 
-pub(crate) mod doubt;
+pub(crate) mod confirmation;
 pub(crate) mod fetch;
 pub(crate) mod members;
 pub(crate) mod older;
@@ -28,7 +28,7 @@ use headcount_wire::{Ban, Facts, FactsMessage, Parameters, Target, update_bytes}
 
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};
-use doubt::Doubts;
+use confirmation::Confirmation;
 use fetch::Fetches;
 use members::{MemberFacts, Scope};
 use settings::Settings;
@@ -45,7 +45,7 @@ const BAN_OVERHEAD_BYTES: usize = 52;
 pub(crate) struct ClusterFacts {
     pub(crate) settings: Settings,
     pub(crate) members: MemberFacts,
-    pub(crate) doubts: Doubts,
+    pub(crate) confirmation: Confirmation,
     pub(crate) source: FactsSource,
     pub(crate) fetches: Fetches,
     /// Counts the changes of missing members that the member table does not show.
@@ -62,7 +62,7 @@ impl ClusterFacts {
         ClusterFacts {
             settings: Settings::new(config.parameters()),
             members: MemberFacts::default(),
-            doubts: Doubts::default(),
+            confirmation: Confirmation::default(),
             source: FactsSource::default(),
             fetches: Fetches::default(),
             changes: 0,
@@ -74,11 +74,11 @@ impl ClusterFacts {
 
     /// This node has been given the members of a running cluster, so it asks nobody.
     pub(crate) fn set_established(&mut self, now: Time) {
-        self.doubts.meet(now, true);
+        self.confirmation.meet(now, true);
         self.source = FactsSource::BEST;
     }
 
-    /// A hash of the facts that are not doubtful. 0 if there are none.
+    /// A hash of the facts, without the unconfirmed ones. 0 if there are none.
     pub(crate) fn hash(&self) -> u32 {
         self.settings.hash() ^ self.members.hash(Scope::All)
     }
@@ -101,7 +101,7 @@ impl ClusterFacts {
     /// This node's state, without any facts.
     pub(crate) fn summary(&self, now: Time) -> FactsMessage {
         FactsMessage {
-            is_established: self.doubts.is_established(now),
+            is_established: self.confirmation.is_established(now),
             settings_hash: self.settings.hash(),
             members_hash: self.members.hash(Scope::All),
             ..FactsMessage::default()

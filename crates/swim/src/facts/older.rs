@@ -12,7 +12,7 @@ use headcount_wire::{
     Ban, BanFact, FACTS_VERSION, Facts, FactsMessage, Heartbeat, Hello, MAX_BANS, Parameters,
 };
 
-use crate::facts::doubt::ESTABLISHED_AFTER;
+use crate::facts::confirmation::ESTABLISHED_AFTER;
 
 /// Older members forget a missing member only if it is banned. This is long enough for all of them to notice.
 pub(crate) const FORGET_BAN: Duration = Duration::from_secs(60);

@@ -48,7 +48,7 @@ pub(crate) struct Clocks {
 pub(crate) struct Settings {
     ordinary: SettingFacts,
     /// In force at this node, but never sent.
-    doubtful: SettingFacts,
+    unconfirmed: SettingFacts,
     /// Grows with each command, so that peers fetch at once.
     epoch: u32,
     /// The parameters that apply unless an operator has set some. They are not stored.
@@ -68,7 +68,7 @@ impl Settings {
     pub(crate) fn new(configured: Parameters) -> Settings {
         Settings {
             ordinary: SettingFacts::default(),
-            doubtful: SettingFacts::default(),
+            unconfirmed: SettingFacts::default(),
             epoch: 0,
             agreed: configured,
             is_as_stored: true,
@@ -83,17 +83,17 @@ impl Settings {
         &self.ordinary
     }
 
-    pub(crate) fn doubtful(&self) -> &SettingFacts {
-        &self.doubtful
+    pub(crate) fn unconfirmed(&self) -> &SettingFacts {
+        &self.unconfirmed
     }
 
     pub(crate) fn epoch(&self) -> u32 {
         self.epoch
     }
 
-    /// The epoch that covers the doubtful facts too.
+    /// The epoch that covers the unconfirmed facts too.
     pub(crate) fn epoch_in_force(&self) -> u32 {
-        self.epoch.max(self.doubtful.epoch())
+        self.epoch.max(self.unconfirmed.epoch())
     }
 
     pub(crate) fn hash(&self) -> u32 {
@@ -108,9 +108,9 @@ impl Settings {
         self.bans.iter().any(|ban| ban.name.id() == id)
     }
 
-    /// Whether the ban of this member may come from a doubtful fact alone.
-    pub(crate) fn doubts_ban(&self, id: MemberId) -> bool {
-        let SettingFacts { bans, older, .. } = &self.doubtful;
+    /// Whether the ban of this member may come from an unconfirmed fact alone.
+    pub(crate) fn is_ban_unconfirmed(&self, id: MemberId) -> bool {
+        let SettingFacts { bans, older, .. } = &self.unconfirmed;
         let is_listed = bans.contains_key(&id) || older.bans().any(|ban| ban.name.id() == id);
         is_listed && !self.ordinary.bans.contains_key(&id)
     }
@@ -140,14 +140,14 @@ impl Settings {
 
     fn all(&self) -> SettingFacts {
         let mut all = self.ordinary.clone();
-        all.merge(&self.doubtful.list());
+        all.merge(&self.unconfirmed.list());
         all
     }
 
     /// Drops expired facts, and derives what is in force.
     pub(crate) fn refresh(&mut self, clocks: Clocks) {
         self.ordinary.expire(clocks.earliest_ms);
-        self.doubtful.expire(clocks.earliest_ms);
+        self.unconfirmed.expire(clocks.earliest_ms);
         let all = self.all();
         (self.bans, self.set) = (all.bans_at(clocks.own_ms), all.parameters());
         self.hash = self.ordinary.list().hash();
@@ -233,32 +233,32 @@ impl Settings {
         clocks: Clocks,
         epoch: u32,
         ordinary: &Facts,
-        doubtful: &Facts,
+        unconfirmed: &Facts,
     ) {
         self.epoch = self.epoch.max(epoch);
         self.ordinary.merge(ordinary);
-        self.doubtful.merge(doubtful);
+        self.unconfirmed.merge(unconfirmed);
         self.refresh(clocks);
     }
 
-    /// Adds the doubtful facts of this session's agent. A ban of the session itself outlasts its join.
-    pub(crate) fn borrow_doubtful(&mut self, clocks: Clocks, doubtful: &Facts) {
+    /// Adds the unconfirmed facts of this session's agent. A ban of the session itself outlasts its join.
+    pub(crate) fn borrow_unconfirmed(&mut self, clocks: Clocks, unconfirmed: &Facts) {
         self.is_as_stored = false;
-        self.restore(clocks, 0, &Facts::default(), doubtful);
+        self.restore(clocks, 0, &Facts::default(), unconfirmed);
     }
 
-    /// Makes the doubtful facts ordinary.
-    pub(crate) fn accept_doubtful(&mut self, clocks: Clocks) {
-        if self.doubtful != SettingFacts::default() {
+    /// Makes the unconfirmed facts ordinary.
+    pub(crate) fn accept_unconfirmed(&mut self, clocks: Clocks) {
+        if self.unconfirmed != SettingFacts::default() {
             self.epoch = self.epoch_in_force().saturating_add(1);
-            (self.ordinary, self.doubtful) = (self.all(), SettingFacts::default());
+            (self.ordinary, self.unconfirmed) = (self.all(), SettingFacts::default());
             self.refresh(clocks);
         }
     }
 
-    /// Drops the doubtful facts. Returns their bans and parameters.
-    pub(crate) fn drop_doubtful(&mut self, clocks: Clocks) -> (Vec<Ban>, Option<Parameters>) {
-        let dropped = std::mem::take(&mut self.doubtful);
+    /// Drops the unconfirmed facts. Returns their bans and parameters.
+    pub(crate) fn drop_unconfirmed(&mut self, clocks: Clocks) -> (Vec<Ban>, Option<Parameters>) {
+        let dropped = std::mem::take(&mut self.unconfirmed);
         self.refresh(clocks);
         (dropped.bans_at(clocks.own_ms), dropped.parameters())
     }
@@ -267,7 +267,7 @@ impl Settings {
     /// ban that the cluster lacks would keep it out unnoticed.
     pub(crate) fn drop_stored_ban_of(&mut self, own: MemberId) {
         if std::mem::take(&mut self.is_as_stored) && self.is_banned(own) {
-            for facts in [&mut self.ordinary, &mut self.doubtful] {
+            for facts in [&mut self.ordinary, &mut self.unconfirmed] {
                 facts.bans.remove(&own);
                 facts.older.drop_list_with(own);
             }

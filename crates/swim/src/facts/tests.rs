@@ -271,10 +271,10 @@ struct World {
 }
 
 /// Two commands, one write of a file, one crash and any number of fetches, in every order. The last node has a
-/// doubtful ban.
+/// unconfirmed ban.
 struct ThreeNodes;
 
-const DOUBTFUL: usize = 9;
+const UNCONFIRMED: usize = 9;
 
 impl Model for ThreeNodes {
     type State = World;
@@ -282,8 +282,9 @@ impl Model for ThreeNodes {
 
     fn init_states(&self) -> Vec<World> {
         let mut nodes = [(); 3].map(|()| (Settings::new(parameters(5)), 0));
-        let doubtful = Facts { bans: vec![fact(0, ban(DOUBTFUL, FOREVER))], ..Facts::default() };
-        nodes[2].0.restore(at(0), 0, &Facts::default(), &doubtful);
+        let unconfirmed =
+            Facts { bans: vec![fact(0, ban(UNCONFIRMED, FOREVER))], ..Facts::default() };
+        nodes[2].0.restore(at(0), 0, &Facts::default(), &unconfirmed);
         vec![World {
             files: nodes.clone(),
             nodes,
@@ -330,7 +331,7 @@ impl Model for ThreeNodes {
                     clocks,
                     file.epoch(),
                     &file.ordinary().list(),
-                    &file.doubtful().list(),
+                    &file.unconfirmed().list(),
                 );
                 // No file is read again, so states that differ only in their files are the same.
                 world.files.fill((Settings::new(parameters(5)), 0));
@@ -355,8 +356,8 @@ impl Model for ThreeNodes {
                 let agree = |a: &Holder, b: &Holder| a.1 != b.1 || a.0.hash() == b.0.hash();
                 world.nodes.iter().all(|a| world.nodes.iter().all(|b| agree(a, b)))
             }),
-            Property::always("a doubtful fact stays at its node", |_, world: &World| {
-                world.nodes.each_ref().map(|it| it.0.is_banned(id(DOUBTFUL)))
+            Property::always("an unconfirmed fact stays at its node", |_, world: &World| {
+                world.nodes.each_ref().map(|it| it.0.is_banned(id(UNCONFIRMED)))
                     == [false, false, true]
             }),
             Property::sometimes(

@@ -127,10 +127,10 @@ impl WallClock {
         let readings = self.readings.len();
         self.readings.retain(|reading| cx.peers.contains(reading.peer));
         let has_lost_witness = self.readings.len() < readings && self.reported;
-        let is_doubtful =
+        let needs_verification =
             cx.now >= self.next_round && self.vote(self.readings.len()).unsigned_abs() >= STEP_MS;
         if self.round == Round::Due
-            || self.round == Round::None && (has_lost_witness || is_doubtful)
+            || self.round == Round::None && (has_lost_witness || needs_verification)
         {
             let mut peers: Vec<MemberId> = other_hosts(cx.table).collect();
             peers.shuffle(cx.rng);

@@ -4,7 +4,7 @@ use headcount_state::{Table, Trust};
 use headcount_wire::{Heartbeat, Vitals};
 
 use super::*;
-use crate::facts::doubt::ESTABLISHED_AFTER;
+use crate::facts::confirmation::ESTABLISHED_AFTER;
 use crate::shared::fixture;
 
 /// A table whose peers, from member 1 on, support these protocol versions.

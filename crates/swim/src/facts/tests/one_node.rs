@@ -11,9 +11,9 @@ fn banning(place: usize, epoch: u32) -> Facts {
     Facts { bans: vec![BanFact { epoch, ..fact(0, ban(place, FOREVER)) }], ..Facts::default() }
 }
 
-fn restored(ordinary: &Facts, doubtful: &Facts) -> Settings {
+fn restored(ordinary: &Facts, unconfirmed: &Facts) -> Settings {
     let mut node = node();
-    node.restore(at(0), 3, ordinary, doubtful);
+    node.restore(at(0), 3, ordinary, unconfirmed);
     node
 }
 
@@ -79,29 +79,33 @@ fn agreed_parameters_apply_until_an_operator_sets_others() {
 }
 
 #[test]
-fn a_ban_is_doubted_only_if_no_ordinary_fact_names_the_member() {
-    let doubtful = Facts { older_bans: vec![ban(2, FOREVER), ban(3, FOREVER)], ..banning(1, 0) };
-    let node = restored(&banning(3, 0), &doubtful);
-    assert_eq!([1, 2, 3, 4].map(|place| node.doubts_ban(id(place))), [true, true, false, false]);
+fn a_ban_is_unconfirmed_only_if_no_ordinary_fact_names_the_member() {
+    let unconfirmed = Facts { older_bans: vec![ban(2, FOREVER), ban(3, FOREVER)], ..banning(1, 0) };
+    let node = restored(&banning(3, 0), &unconfirmed);
+    assert_eq!(
+        [1, 2, 3, 4].map(|place| node.is_ban_unconfirmed(id(place))),
+        [true, true, false, false]
+    );
 }
 
 #[test]
-fn doubtful_facts_are_accepted_once_under_a_new_epoch_or_dropped() {
+fn unconfirmed_facts_are_accepted_once_under_a_new_epoch_or_dropped() {
     let mut node = restored(&Facts::default(), &banning(1, 8));
     let mut other = node.clone();
     for _ in 0..2 {
-        node.accept_doubtful(at(0));
+        node.accept_unconfirmed(at(0));
         assert_eq!((node.ordinary().list(), node.epoch()), (banning(1, 8), 9));
     }
-    assert_eq!(other.drop_doubtful(at(0)), (vec![ban(1, FOREVER)], None));
+    assert_eq!(other.drop_unconfirmed(at(0)), (vec![ban(1, FOREVER)], None));
     assert_eq!(other.bans(), []);
 }
 
 #[test]
 fn a_node_drops_a_ban_of_itself_only_if_the_ban_comes_from_its_file() {
     let list = |place| older::settings(1, vec![ban(place, FOREVER)], None);
-    for (ordinary, doubtful, kept) in [(list(0), banning(1, 2), 1), (banning(0, 2), list(2), 2)] {
-        let mut node = restored(&ordinary, &doubtful);
+    for (ordinary, unconfirmed, kept) in [(list(0), banning(1, 2), 1), (banning(0, 2), list(2), 2)]
+    {
+        let mut node = restored(&ordinary, &unconfirmed);
         node.drop_stored_ban_of(id(0));
         node.refresh(at(0));
         assert_eq!(node.bans(), [ban(kept, FOREVER)]);
@@ -134,11 +138,11 @@ fn a_second_set_wins_although_the_clock_has_gone_back() {
 }
 
 #[test]
-fn a_doubtful_ban_that_is_lifted_stays_lifted_when_the_file_is_accepted() {
+fn an_unconfirmed_ban_that_is_lifted_stays_lifted_when_the_file_is_accepted() {
     // The file was written by a clock that was ahead.
-    let doubtful = Facts { bans: vec![fact(50, ban(1, FOREVER))], ..Facts::default() };
-    let mut node = restored(&Facts::default(), &doubtful);
+    let unconfirmed = Facts { bans: vec![fact(50, ban(1, FOREVER))], ..Facts::default() };
+    let mut node = restored(&Facts::default(), &unconfirmed);
     assert!(node.unban(at(10), 1, &name(1)));
-    node.accept_doubtful(at(10));
+    node.accept_unconfirmed(at(10));
     assert_eq!(node.bans(), []);
 }

@@ -1,4 +1,5 @@
-//! Decides on the doubtful facts of a state file, which may be outdated or belong to another cluster.
+//! Decides on the unconfirmed facts of a state file, which may be outdated or belong to another cluster.
+//! The file and the public names call them `doubtful`.
 //!
 //! ```text
 //!   start ── meets an established peer ──────────────> dropped, and this node is established
@@ -6,7 +7,7 @@
 //! ```
 //! The two seconds let nodes that start together all accept their files before one of them is established.
 //!
-//! A session borrows the doubtful settings of its agent. It drops them in the same way, but only the agent accepts them.
+//! A session borrows the unconfirmed settings of its agent. It drops them in the same way, but only the agent accepts them.
 
 use std::time::Duration;
 
@@ -17,12 +18,12 @@ const ACCEPTED_AFTER: Duration = Duration::from_secs(3);
 pub(super) const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(crate) struct Doubts {
+pub(crate) struct Confirmation {
     first_meeting: Option<Time>,
     has_met_established: bool,
     is_decided: bool,
     is_borrowed: bool,
-    /// The file's doubtful claims, with their ages at the start. A live member appears as a failure without age.
+    /// The file's unconfirmed claims, with their ages at the start. A live member appears as a failure without age.
     pub(crate) recalled: Vec<Update>,
     /// Whether the recalled members have had their time to appear.
     pub(crate) has_waited: bool,
@@ -30,22 +31,22 @@ pub(crate) struct Doubts {
     pub(crate) dropped: Option<String>,
 }
 
-impl Doubts {
-    /// This node has met a member on another host. Returns whether it must drop its doubtful facts.
+impl Confirmation {
+    /// This node has met a member on another host. Returns whether it must drop its unconfirmed facts.
     pub(crate) fn meet(&mut self, now: Time, is_peer_established: bool) -> bool {
         self.first_meeting.get_or_insert(now);
         self.has_met_established |= is_peer_established;
         is_peer_established && !std::mem::replace(&mut self.is_decided, true)
     }
 
-    /// True once, when the doubtful facts become ordinary.
+    /// True once, when the unconfirmed facts become ordinary.
     pub(crate) fn accepts(&mut self, now: Time) -> bool {
         !self.is_borrowed
             && self.has_had_peer_for(now, ACCEPTED_AFTER)
             && !std::mem::replace(&mut self.is_decided, true)
     }
 
-    /// This node is a session, and its doubtful facts are those of its agent. Returns whether they still apply.
+    /// This node is a session, and its unconfirmed facts are those of its agent. Returns whether they still apply.
     pub(crate) fn borrow(&mut self) -> bool {
         self.is_borrowed = true;
         !self.is_decided
@@ -79,10 +80,13 @@ mod tests {
 
     #[test]
     fn later_peers_neither_delay_nor_undo_the_acceptance_of_a_state_file() {
-        let mut doubts = Doubts::default();
-        assert_eq!([0, 2_000].map(|ms| doubts.meet(after(ms), false)), [false; 2]);
-        assert_eq!([2_999, 3_000, 3_001].map(|ms| doubts.accepts(after(ms))), [false, true, false]);
-        assert_eq!([4_999, 5_000].map(|ms| doubts.is_established(after(ms))), [false, true]);
-        assert!(!doubts.meet(after(6_000), true), "no doubtful facts are left to drop");
+        let mut confirmation = Confirmation::default();
+        assert_eq!([0, 2_000].map(|ms| confirmation.meet(after(ms), false)), [false; 2]);
+        assert_eq!(
+            [2_999, 3_000, 3_001].map(|ms| confirmation.accepts(after(ms))),
+            [false, true, false]
+        );
+        assert_eq!([4_999, 5_000].map(|ms| confirmation.is_established(after(ms))), [false, true]);
+        assert!(!confirmation.meet(after(6_000), true), "no unconfirmed facts are left to drop");
     }
 }

@@ -100,6 +100,7 @@ impl Leaving {
         if self.done {
             return;
         }
+
         let joins = latest(cx, JOINS_CARRIED, |record| record.is_live());
         let leaves = latest_leaves(cx);
         self.asked.retain(|peer, attempts| *attempts < ATTEMPTS && cx.peers.contains(*peer));
@@ -111,6 +112,7 @@ impl Leaving {
             self.view = Some((cx.table.summary().view_id, cx.now));
             self.acknowledged_in_view.clear();
         }
+
         let (wanted, counted) = self.counted(cx);
         let mut asked: Vec<MemberId> = self.asked.keys().copied().collect();
         let contacted: Vec<MemberId> = asked.iter().chain(counted).copied().collect();
@@ -122,6 +124,7 @@ impl Leaving {
             self.done = true;
             return;
         }
+
         let news = [vec![cx.table.own_id()], joins, leaves].concat();
         let (interval, patience) = (cx.config.gossip_interval, cx.config.period);
         for peer in asked {

@@ -136,12 +136,14 @@ impl VoterLeases {
             Basis::Learned => true,
             _ => self.own && now >= first_vote_at(shared),
         };
+
         // A single voter is a majority without any answers.
         let isolated = shared.isolated && of > 1;
         if !is_member || isolated {
             let heard = usize::from(own && is_member);
             return QuorumCount { excess, heard, ..QuorumCount::lost(basis, of) };
         }
+
         let detection_time = shared.config.detection_time;
         if basis == Basis::Learned {
             let (live, _) = shared.independent_members();
@@ -153,6 +155,7 @@ impl VoterLeases {
                 ..QuorumCount::lost(basis, of)
             };
         }
+
         let mut votes = [Time::ZERO; VOTERS_KEPT_MAX];
         let mut count = 0;
         let mut last_ack = None;
@@ -163,6 +166,7 @@ impl VoterLeases {
                 count += 1;
             }
         }
+
         let asked = &mut votes[..count];
         let answers = VoterAnswers { basis, of, excess, own, asked, word: last_ack };
         QuorumCount::of(now, detection_time, answers)

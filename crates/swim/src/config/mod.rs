@@ -304,12 +304,14 @@ impl Config {
         let ms = Duration::from_millis;
         let minute = Duration::from_secs(60);
         let day = minute * 60 * 24;
+
         within("period", self.period, ms(10), minute)?;
         within("period_max", self.period_max, self.period, self.period * 10)?;
         within("probe_timeout", self.probe_timeout, ms(1), self.period * 3 / 4)?;
         within("gossip_interval", self.gossip_interval, ms(1), self.period)?;
         within("exchange_interval", self.exchange_interval, self.period, day)?;
         within("reconnect_interval", self.reconnect_interval, self.period, day)?;
+
         // The range of a period that was chosen for the detection time is that of all these periods.
         let (shortest, longest) = match self.period == period_for(self.detection_time) {
             true => (PERIOD_MIN, PERIOD_MAX),
@@ -318,11 +320,13 @@ impl Config {
         within("detection_time", self.detection_time, shortest * 4, longest * 30)?;
         within("check_age", self.check_age, Duration::ZERO, day)?;
         within("missing_ttl", self.missing_ttl, self.detection_time, day * 365)?;
+
         // `tombstone_ttl` must not exceed `grave_ttl`. The error names `grave_ttl` only if the caller has changed it.
         let grave_ttl = self.limits.grave_ttl;
         let ttl_max = if grave_ttl == Limits::default().grave_ttl { grave_ttl } else { day * 365 };
         within("limits.tombstone_ttl", self.limits.tombstone_ttl, self.period, ttl_max)?;
         within("limits.grave_ttl", grave_ttl, self.limits.tombstone_ttl, day * 365)?;
+
         within("indirect_probes", self.indirect_probes, 0, 16)?;
         within("suspicion_alpha", self.suspicion_alpha, 1.0, 100.0)?;
         within("suspicion_beta", self.suspicion_beta, 1.0, 100.0)?;
@@ -332,6 +336,7 @@ impl Config {
         within("copies", self.copies, 1, 64)?;
         #[cfg(feature = "calibration")]
         within("retransmit", self.memberlist_retransmit.unwrap_or(1), 1, 64)?;
+
         within("datagram_budget", self.datagram_budget, MIN_BUDGET, MAX_BUDGET)?;
         within("limits.records", self.limits.records, 2, 1 << 24)?;
         within("limits.graves", self.limits.graves, 1, 1 << 24)?;

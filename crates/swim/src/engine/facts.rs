@@ -255,6 +255,7 @@ impl Engine {
             usable.clone()?;
             self.facts.settings.drop_stored_ban_of(self.shared.own.id);
         }
+
         let known_epoch = match theirs.epoch {
             epoch if epoch > self.epoch_max(now) => u32::MAX,
             // Otherwise a joiner with a larger epoch would replace the settings of older members.
@@ -263,6 +264,7 @@ impl Engine {
         };
         let translated = older::message(heartbeat, hello, known_epoch);
         let message = message.unwrap_or(&translated);
+
         let is_newcomer =
             is_joining && (self.epoch() == 0 || !self.facts.confirmation.is_established(now));
         self.meet(now, heartbeat.sender.id, hello.own.as_ref(), message.is_established);

@@ -163,6 +163,7 @@ impl Engine {
         let known = self.facts.members.claim(id);
         let Some(record) = self.shared.table.get(id) else { return };
         let claim = record.claim;
+
         let update = match claim.status() {
             Status::Alive | Status::Suspect => {
                 let Some(ended) = known.filter(|known| !known.is_live()) else { return };
@@ -182,6 +183,7 @@ impl Engine {
                 Update { claim: claim.with_status(Status::Left), ..record.bare_update(now) }
             }
         };
+
         if self.keep_claim(now, &update) {
             self.facts.fetches.table_changed(&self.shared.at(now));
         } else if has_failed {

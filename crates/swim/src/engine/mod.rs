@@ -151,6 +151,7 @@ impl Engine {
         if config.missing_ttl > MISSING_TTL_MAX {
             Arc::make_mut(&mut config).missing_ttl = MISSING_TTL_MAX;
         }
+
         let attributes = Attributes {
             version: AttributesVersion::new(own.life, 0),
             name: own.name,
@@ -164,6 +165,7 @@ impl Engine {
         };
         attributes.check()?;
         check_size(&config, &attributes)?;
+
         let table = Table::new(attributes, config.limits, now);
         let mut engine = Engine {
             detector: FailureDetector::new(&config, now),
@@ -191,6 +193,7 @@ impl Engine {
             own_config: Arc::clone(&config),
             shared: SharedState::new(config, settings, table, seed, now),
         };
+
         engine.begin(now);
         engine.leases.begin(&mut engine.shared.at(now));
         engine.update_timers(now);

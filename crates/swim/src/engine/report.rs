@@ -155,6 +155,7 @@ impl Engine {
     ) {
         let Change { id, kind } = change;
         let Some(record) = self.shared.table.get(id) else { return };
+
         let has_left = |status| matches!(status, Status::Left | Status::Evicted);
         match kind {
             ChangeKind::Suspected | ChangeKind::Refuted | ChangeKind::Renewed => {

@@ -133,6 +133,7 @@ impl Engine {
             Step::Tunnel(frame, datagrams) => (frame, datagrams, None),
             Step::Frame(frame) => (frame, Vec::new(), None),
         };
+
         logging::frame_sent(&frame, self.shared.streams.get(id).map(|(_, address)| address));
         let mut message = FrameMessage::new(self.heartbeat(now, true), frame);
         (message.datagrams, message.facts) = (datagrams, facts);

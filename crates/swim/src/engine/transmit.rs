@@ -37,6 +37,7 @@ impl Engine {
             if !self.shared.at(now).admit_datagram(&mut outgoing) {
                 continue;
             }
+
             let Some(datagram) = self.pack(now, &mut outgoing) else { continue };
             let bytes = datagram.finish();
             logging::datagram_sent(
@@ -47,6 +48,7 @@ impl Engine {
                 bytes.len(),
             );
             self.count_sent(bytes.len());
+
             let cx = &mut self.shared.at(now);
             cx.datagram_sent(&outgoing, bytes.len());
             let by_tunnel = |peer: &MemberId| match outgoing.tunnel {
@@ -100,8 +102,10 @@ impl Engine {
             }
             _ => {}
         }
+
         let PartialDatagram { mut datagram, news_packed, accused_recipient } =
             self.begin_datagram(now, outgoing, &outgoing.body);
+
         // The number of copies is limited. None is spent on a recipient that gets what it is
         // missing anyway, has the same table, or is no live member.
         let exchanges = matches!(outgoing.body, Body::Wants { .. } | Body::More { .. });
@@ -143,6 +147,7 @@ impl Engine {
             let strain = self.detector.strain(peer, now, self.shared.config.detection_time);
             heartbeat.grade = strain.map_or(0, |strain| self.view.health.grade(strain));
         }
+
         let budget = self.shared.config.datagram_budget;
         let mut datagram =
             DatagramBuilder::new(self.shared.config.cluster, budget, &heartbeat, body);
@@ -153,11 +158,13 @@ impl Engine {
             datagram.add_facts_hash(self.facts_hash_for(outgoing.peer));
             datagram.add_parameters_hash(self.parameters_hash(now));
         }
+
         let proofs = &self.wills.proofs;
         let accusation = outgoing.peer.and_then(|peer| self.claim_about_recipient(now, peer));
         let accusation =
             accusation.filter(|update| datagram.push_with_proof(update, proofs.of(&update.claim)));
         let accused_recipient = accusation.map(|update| update.claim.id);
+
         let is_gossip = matches!(body, Body::Gossip { .. });
         let mut news_packed = outgoing.news.len();
         for (packed, id) in outgoing.news.iter().enumerate() {
@@ -172,6 +179,7 @@ impl Engine {
             }
             // Otherwise the datagram is empty, and the update fits none. It is skipped.
         }
+
         PartialDatagram { datagram, news_packed, accused_recipient }
     }
 

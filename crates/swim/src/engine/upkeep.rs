@@ -89,6 +89,7 @@ impl Engine {
         if isolated_at > now && Some(isolated_at) < self.shared.timers.get(Timer::ViewCheck) {
             self.shared.timers.set(Timer::ViewCheck, Some(isolated_at));
         }
+
         let is_silent = self.shared.last_heard + patience < now
             && self.detector.has_probed_in_vain(&self.shared.at(now));
         self.check_isolation(now, is_silent);
@@ -97,27 +98,33 @@ impl Engine {
         if missing >= live {
             self.expect_successor(now);
         }
+
         self.follow_confirmation(now);
         self.expire_parameter_difference(now);
         self.facts.members.expire(now, self.shared.config.missing_ttl);
+
         self.report_partitions(now, patience);
         if self.detect(now, FailureDetector::watch_name_owner) {
             self.forget_stale_members(now);
         }
+
         // Older heartbeats are of no use: claims older than `check_age` are verified in any case.
         let lately = (self.shared.config.longest_period() * AGREEMENT_PERIODS)
             .max(self.shared.config.check_age);
         self.shared.heartbeats.forget_before(now - lately);
         self.view.strangers.expire(now, self.shared.config.exchange_interval);
+
         self.report_agreement(now);
         self.report_health(now);
         self.report_datagrams(now);
+
         self.detect(now, |detector, cx| detector.expire_loss_scores(cx));
         self.detect(now, FailureDetector::follow_reach);
         self.detect(now, |detector, cx| detector.follow_damping(cx));
         for id in self.view.recovery.end_due(now) {
             self.report(id, Event::RecoveryEnded);
         }
+
         self.outlive_ban(now);
         self.enforce_bans(now);
         self.follow_wills(now);

@@ -12,6 +12,7 @@ impl Serialize for Event {
         if let Some(member) = self.member() {
             map.serialize_entry("member", member)?;
         }
+
         match self {
             Event::Snapshot(members) => {
                 map.serialize_entry("members", members)?;
@@ -57,6 +58,7 @@ impl Serialize for Event {
             }
             _ => self.fields_about_one_node(&mut map)?,
         }
+
         map.end()
     }
 }

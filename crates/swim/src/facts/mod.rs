@@ -143,6 +143,7 @@ impl ClusterFacts {
                 facts.members.push(update);
             }
         }
+
         FactsMessage { facts, cursor, ..self.summary(now) }
     }
 }

@@ -168,6 +168,7 @@ impl Reconnect {
                 false => missing.push(seed.address),
             }
         }
+
         let seeds: Vec<_> =
             (0..pings(missing.len())).map(|_| in_turn(&missing, next_seed)).collect();
         // The ping works even if streams are blocked. The table then follows in datagrams.
@@ -177,6 +178,7 @@ impl Reconnect {
         if let Some(seed) = faded_in_turn(cx, &faded, &mut self.faded_seed_pings, PING_ROUNDS) {
             ping_address(cx, None, seed);
         }
+
         if cx.table.is_member() {
             let mut addresses = self.lost.streams(cx, &groups);
             // A node that joins through a seed opens a stream already.
@@ -185,6 +187,7 @@ impl Reconnect {
             }
             addresses.into_iter().for_each(|address| open_exchange(cx, address));
         }
+
         seeds.last().copied()
     }
 

@@ -133,10 +133,12 @@ impl Spread {
             }
             return self.tombstones_missing_at_peer(cx, heartbeat);
         }
+
         // memberlist exchanges whole tables at regular times instead.
         if cx.config.as_memberlist() || !cx.table.is_member() {
             return Vec::new();
         }
+
         // A join brings the table anyway, and the ack of a stranger starts one.
         let is_joining = || cx.streams.has_join() || matches!(body, Body::Ack { .. });
         let due = match is_peer {
@@ -147,6 +149,7 @@ impl Spread {
             }
             false => self.limiter.stranger_exchange_due(cx.now, sender),
         };
+
         if is_peer
             && !due
             && let Some(mut missing) = cx.table.missing_at_peer(heartbeat.sync)
@@ -158,6 +161,7 @@ impl Spread {
                 return missing;
             }
         }
+
         if is_peer && self.catch_up.tables_differ(cx.now) {
             self.schedule_exchange(cx);
         }

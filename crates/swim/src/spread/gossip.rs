@@ -152,11 +152,13 @@ impl Spread {
         if cx.config.as_memberlist() {
             return self.gossip_as_memberlist(cx);
         }
+
         self.bursts.queued_copies = 0;
         // Without peers there is no next round. The first peer schedules one.
         if !may_gossip(cx) {
             return;
         }
+
         let wait = if !self.dissemination.is_empty() {
             self.check_rounds = CHECK_ROUNDS;
             let backlog = self.dissemination.len() > BACKLOG;
@@ -176,6 +178,7 @@ impl Spread {
         } else {
             return;
         };
+
         cx.timers.set(Timer::Gossip, Some(cx.now + wait));
     }
 }

@@ -63,6 +63,7 @@ impl StreamHandlers {
             }
             _ => {}
         }
+
         match (role, error) {
             (Role::Join { seed, .. }, None) => Some(Ended::Joined { seed }),
             (Role::Join { seed, redirects, .. }, Some(error)) => {
@@ -108,6 +109,7 @@ fn join_broke_off(
 ) -> Option<Ended> {
     let again = |skip_gossip| Role::Join { seed, redirects: redirects + 1, skip_gossip };
     let may_retry = redirects < REDIRECTS_MAX;
+
     if is_refusal(&error, RefuseCode::Busy) && !cx.peers.is_empty() {
         // The server named other members, which this node knows by now. Without a suitable one, the
         // join is complete.
@@ -116,12 +118,14 @@ fn join_broke_off(
         let redirected = other.is_some_and(|to| cx.streams.connect(again(true), to));
         return (!redirected).then_some(Ended::Joined { seed });
     }
+
     let name_in_use = is_refusal(&error, RefuseCode::NameInUse);
     if name_in_use && may_retry {
         // Next time this node stands aside, or says that it knows of the other process.
         cx.streams.connect(again(false), handler.address);
         return None;
     }
+
     // A redirected newcomer has reached its seed, even if the other member failed it.
     let reached_seed = redirects > 0 && !cx.peers.is_empty() && !name_in_use;
     Some(match handler.received_all || reached_seed {

@@ -136,6 +136,7 @@ impl StreamHandlers {
         if handler.closing {
             return Step::Close;
         }
+
         let (hello_sent, serves) = (handler.hello_sent, handler.role == Role::Serve);
         handler.hello_sent = !serves || handler.hello_received;
         let purpose = match handler.role {
@@ -156,6 +157,7 @@ impl StreamHandlers {
             Role::Exchange { purpose, .. } => purpose,
             Role::Serve => Purpose::Exchange,
         };
+
         if !hello_sent {
             let points = &self.resume_points;
             handler.received_up_to = match handler.role {
@@ -165,6 +167,7 @@ impl StreamHandlers {
             };
             return Step::Hello(hello(cx, purpose, handler.received_up_to));
         }
+
         match (handler.sent, handler.received_all) {
             // The caller sends its table first, but only after the server has accepted it.
             _ if !handler.hello_received => Step::Receive,
@@ -187,6 +190,7 @@ impl StreamHandlers {
     ) -> Option<Bytes> {
         let handler = self.open.get_mut(&id)?;
         let mut chunk = ChunkBuilder::new(cx.config.cluster, CHUNK_BYTES, heartbeat);
+
         if let Sent::UpTo(cursor) = &mut handler.sent {
             for record in cx.table.records_after(*cursor) {
                 if !chunk.push(&record.update(cx.now)) {
@@ -195,6 +199,7 @@ impl StreamHandlers {
                 *cursor = Some(record.id());
             }
         }
+
         if let Sent::UpTo(cursor) = &mut handler.missing_sent {
             for id in cx.lost.after(*cursor).filter(|id| Some(*id) != handler.peer) {
                 let kept = cx.lost.kept(id).map(|member| member.update(cx.now));
@@ -206,6 +211,7 @@ impl StreamHandlers {
             }
             handler.missing_sent = Sent::All;
         }
+
         while let Some(id) = handler.outdated_at_peer.first().copied() {
             if cx.table.answer(id, cx.now).is_some_and(|update| !chunk.push(&update)) {
                 return Some(chunk.finish(false));
@@ -213,6 +219,7 @@ impl StreamHandlers {
             handler.outdated_at_peer.remove(&id);
             cx.stats.newer_claims_sent += 1;
         }
+
         handler.sent = Sent::All;
         Some(chunk.finish(true))
     }
@@ -228,6 +235,7 @@ impl StreamHandlers {
         let had_hello = handler.hello_received;
         handler.hello_received |= matches!(frame, Frame::Hello(_));
         handler.peer = Some(sender.id);
+
         match (handler.role, frame) {
             // Both ends are this node. The server end answers, so that the caller end notices it, too.
             (Role::Serve, _) if sender == cx.own => {

@@ -78,6 +78,7 @@ impl CensusTaker {
             running.unanswered = cx.peers.iter().filter(|id| !answers.contains_key(id)).collect();
             running.to_ping = running.unanswered.iter().copied().collect();
         }
+
         let per_period = (cx.peers.len() / PERIODS_MAX).max(PINGED_PER_PERIOD_MIN);
         let batch = per_period.div_ceil(BATCHES_PER_PERIOD).min(running.to_ping.len());
         for id in running.to_ping.split_off(running.to_ping.len() - batch) {
@@ -92,6 +93,7 @@ impl CensusTaker {
                 }
             }
         }
+
         // The members of the last batch have a whole period to answer.
         let batches = if running.to_ping.is_empty() { BATCHES_PER_PERIOD } else { 1 };
         let wait = cx.config.period / BATCHES_PER_PERIOD as u32 * batches as u32;

@@ -139,11 +139,13 @@ impl Recovery {
             }
             (_, true) => (ReturnKind::Recovered(1), Some(detection_time)),
         };
+
         make_room(&mut self.returns, id, RETURNS_MAX, |last| last.at);
         self.returns.insert(id, Return { at: now, kind });
         if same_process {
             self.excuse_joint_returns(now, id, detection_time);
         }
+
         let Some(wait) = wait else { return };
         let max = (live / RECOVERING_SHARE).clamp(1, RECOVERING_MAX);
         if self.recovering.contains_key(&id) || self.recovering.len() < max {

@@ -184,9 +184,11 @@ impl Replacements {
         {
             self.search_due = Some(Time::ZERO);
         }
+
         if now < self.paused_until {
             return;
         }
+
         let has_changed = self.missing.replace(lost.len()) != Some(lost.len());
         let has_obsolete_keys = self.vacated.len() > lost.len() * 2;
         let work = if self.search_due.is_some_and(|due| due <= now) || has_obsolete_keys {
@@ -200,6 +202,7 @@ impl Replacements {
         } else {
             0
         };
+
         let work = u32::try_from(work).unwrap_or(u32::MAX);
         self.paused_until = now + SEARCH_INTERVAL_PER_MEMBER * work;
     }
@@ -225,6 +228,7 @@ impl Replacements {
             }
             None => !self.is_informed,
         });
+
         let mut occupants: BTreeMap<SocketAddr, Vec<Record<'_>>> = BTreeMap::new();
         let mut visited = missing.len();
         if !missing.is_empty() {
@@ -253,6 +257,7 @@ impl Replacements {
                 let fact = fact_of(id)
                     .filter(|it| it.claim.life() == member.life() && member.accuser().is_none());
                 let member = fact.and_then(|it| Member::reported(&it, now)).unwrap_or(member);
+
                 let decided = self.decided.get(&id).copied();
                 earlier
                     .extend(decided.filter(|(life, _)| *life == member.life()).map(|it| (id, it)));
@@ -268,6 +273,7 @@ impl Replacements {
             let successor = successor.or_else(|| self.restarting_successor(shared, id, now));
             found.extend(successor.map(|successor| (id, successor)));
         }
+
         // A member that replaces a successor also takes the places that this successor had taken.
         for (id, (life, successor)) in earlier {
             if let Some(next) = found.get(&successor).copied().filter(|_| self.is_informed) {
@@ -275,6 +281,7 @@ impl Replacements {
                 self.decided.insert(id, (life, next));
             }
         }
+
         self.successors =
             found.values().chain(self.decided.values().map(|(_, it)| it)).copied().collect();
         self.changes += u64::from(found != self.successor_of);

@@ -77,6 +77,7 @@ impl WatchedProcess {
         // Other hosts first: what kills this process may kill its neighbours too.
         let host = cx.table.own_attributes().address.ip();
         observers.sort_by_key(|(_, address)| address.ip() == host);
+
         let mut given = self.asked.values().filter(|asked| asked.stream.is_some()).count();
         for (process, address) in observers {
             if given == WATCHERS {

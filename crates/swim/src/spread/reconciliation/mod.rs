@@ -96,6 +96,7 @@ impl Spread {
         if !cx.table.is_member() {
             return None;
         }
+
         // Another process may have the sender's name. An answer to the member would not reach the sender.
         let is_member =
             cx.table.live_life(peer).is_some_and(|life| Target::of(peer, life) == heartbeat.sender);
@@ -104,10 +105,12 @@ impl Spread {
             cx.send(Outgoing::new(from, Some(peer), USE_STREAM));
             return None;
         };
+
         // If two sketches cross, only that of the node with the smaller id is answered.
         if self.reconciliation.has_sketch(cx.now, peer) && cx.table.own_id() < peer {
             return None;
         }
+
         let hashes = TableHashes { theirs: heartbeat.sync, ours: cx.table.summary().sync };
         let first = part.first as usize;
         let mut running = self.reconciliation.take_incoming(cx.now, peer);
@@ -116,11 +119,13 @@ impl Spread {
             cx.send(Outgoing::new(address, Some(peer), nothing));
             return None;
         }
+
         // This part is not needed any more: those before it were enough.
         if let Some(incoming) = running.take_if(|it| first > 0 && it.has_decoded(hashes.theirs)) {
             self.reconciliation.keep_incoming(peer, incoming);
             return None;
         }
+
         self.begin_decoding(cx, (peer, address), hashes, running, part)
     }
 
@@ -145,6 +150,7 @@ impl Spread {
             cx.send(use_stream);
             return None;
         }
+
         let expires = cx.now + cx.config.period * TIMEOUT_PERIODS;
         let end = first.saturating_add(part.symbols.len()).min(SKETCH_SYMBOLS_MAX);
         let mut incoming = match running {
@@ -162,6 +168,7 @@ impl Spread {
                 return None;
             }
         };
+
         incoming.expected_symbols = incoming.expected_symbols.max(end);
         Some(Decoding { peer, address, incoming, part, differences_min })
     }
@@ -196,6 +203,7 @@ impl Spread {
     ) {
         let Some(address) = cx.table.address(peer) else { return };
         self.reconciliation.expect_differences(differences.len());
+
         let (mut news, mut wanted) = (Vec::new(), Vec::new());
         for difference in differences {
             let older_at = cx.table.older_at(*difference);
@@ -208,10 +216,12 @@ impl Spread {
         }
         news.sort_unstable();
         news.dedup();
+
         // Without differences in the sketches, the tables differ in something that sketches omit.
         if news.len() > DIFFERENCES_MAX || differences.is_empty() {
             return cx.send(Outgoing::new(address, Some(peer), USE_STREAM));
         }
+
         let granted = self.sketch_budget.take_records(cx.now, news.len());
         // If the budget covers only a part of the news, each exchange sends another part.
         if !news.is_empty() {
@@ -219,6 +229,7 @@ impl Spread {
             news.rotate_left(start);
         }
         news.truncate(granted);
+
         let room = wants_room(cx.config.datagram_budget);
         let mut batches = wanted.chunks(room).map(<[u32]>::to_vec);
         let keys = batches.next().unwrap_or_default();

@@ -228,7 +228,8 @@ impl VoterLeases {
             }
             if let Some((life, address)) = voter.target.filter(|_| renews_leases(cx)) {
                 let (timeout, patience) = (cx.config.period, cx.config.detection_time);
-                let (purpose, by_stream) = (Purpose::Lease, false);
+                let purpose = Purpose::Lease;
+                let by_stream = false;
                 let ping =
                     Ping { id, life, address, sent: cx.now, timeout, patience, purpose, by_stream };
                 cx.send_ping(ping, Vec::new());

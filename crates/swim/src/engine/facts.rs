@@ -47,8 +47,8 @@ impl Engine {
     /// Adds facts of an earlier run. Call it on a new engine.
     #[doc(hidden)]
     pub fn restore_facts(&mut self, now: Time, stored: StoredFacts) {
-        let (StoredFacts { epoch, ordinary, doubtful: unconfirmed }, clocks) =
-            (stored, self.clocks(now));
+        let StoredFacts { epoch, ordinary, doubtful: unconfirmed } = stored;
+        let clocks = self.clocks(now);
         self.facts.settings.restore(clocks, epoch, &ordinary, &unconfirmed);
         self.enforce_settings(now);
         ordinary.members.iter().for_each(|update| self.merge_member_fact(now, update));
@@ -126,8 +126,8 @@ impl Engine {
         self.follow_confirmation(now);
         let is_first = !self.has_met_peer();
         if self.facts.confirmation.meet(now, is_established) {
-            (self.facts.source, self.facts.fetches.needs_parameters) =
-                (FactsSource::default(), true);
+            self.facts.source = FactsSource::default();
+            self.facts.fetches.needs_parameters = true;
             self.drop_unconfirmed_facts(now);
         } else if is_first {
             self.miss_stored_failures(now, peer);
@@ -190,7 +190,8 @@ impl Engine {
         // An agent has all the claims of which its session keeps only a few.
         let (holder, holder_address) =
             foreign_agent_of(&self.shared.table, peer).unwrap_or((peer, address));
-        let (fetches, cx) = (&mut self.facts.fetches, &mut self.shared.at(now));
+        let fetches = &mut self.facts.fetches;
+        let cx = &mut self.shared.at(now);
         if is_older && is_ahead {
             // An older member sends its settings in a table exchange.
             cx.open_exchange(peer, address);
@@ -203,7 +204,8 @@ impl Engine {
 
     /// Asks the sender of a heartbeat for its facts, if it may know more than [their source](FactsSource).
     fn ask_better_source(&mut self, now: Time, heartbeat: &Heartbeat) {
-        let (source, sender) = (&self.facts.source, heartbeat.sender.id);
+        let source = &self.facts.source;
+        let sender = heartbeat.sender.id;
         if !source.is_surpassed_by(now, heartbeat)
             || !self.facts.fetches.may_retry(&self.shared.at(now))
         {
@@ -330,7 +332,8 @@ impl Engine {
 
     /// `adopts`: whether the peer's parameters apply if no operator has set any.
     fn merge_facts(&mut self, now: Time, theirs: Parameters, adopts: bool, message: &FactsMessage) {
-        let (before, clocks) = ((self.facts.hash(), self.epoch()), self.clocks(now));
+        let before = (self.facts.hash(), self.epoch());
+        let clocks = self.clocks(now);
         let is_admissible = theirs.epoch <= self.epoch_max(now);
         let is_awaited =
             message.is_established && std::mem::take(&mut self.facts.fetches.needs_parameters);

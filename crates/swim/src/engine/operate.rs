@@ -43,8 +43,9 @@ impl Engine {
             detection_time,
             round_trip,
         )?;
-        let (clocks, step, changed_by) =
-            (self.clocks(now), self.epoch_step(), Some(self.shared.own.id));
+        let clocks = self.clocks(now);
+        let step = self.epoch_step();
+        let changed_by = Some(self.shared.own.id);
         self.facts.settings.set(clocks, step, Parameters { changed_by, ..parameters });
         self.enforce_settings(now);
         self.update_timers(now);
@@ -74,7 +75,8 @@ impl Engine {
         reason: String,
     ) -> Result<(), BanError> {
         self.wake(now);
-        let (clocks, step) = (self.clocks(now), self.epoch_step());
+        let clocks = self.clocks(now);
+        let step = self.epoch_step();
         let until_ms =
             clocks.own_ms.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
         self.facts.settings.ban(clocks, step, Ban { name, until_ms, reason })?;
@@ -86,7 +88,8 @@ impl Engine {
     /// Lifts the ban of a name. Returns whether there was one.
     pub fn unban(&mut self, now: Time, name: &Name) -> bool {
         self.wake(now);
-        let (clocks, step) = (self.clocks(now), self.epoch_step());
+        let clocks = self.clocks(now);
+        let step = self.epoch_step();
         let changed = self.facts.settings.unban(clocks, step, name);
         if changed {
             self.enforce_bans(now);
@@ -119,7 +122,8 @@ impl Engine {
     }
 
     pub(super) fn clocks(&self, now: Time) -> Clocks {
-        let (own_ms, wall_clock) = (self.shared.table.unix_millis(now), &self.view.wall_clock);
+        let own_ms = self.shared.table.unix_millis(now);
+        let wall_clock = &self.view.wall_clock;
         Clocks {
             own_ms,
             most_ms: own_ms.saturating_sub(wall_clock.lead_over_most_ms()),

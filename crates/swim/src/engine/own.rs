@@ -147,7 +147,8 @@ impl Engine {
     /// [`Engine::clock_difference_ms`] follows at once. The time of the table, by which bans end, follows within a few
     /// periods, unless most peers agree on another time.
     pub fn set_wall_clock(&mut self, now: Time, unix_ms: u64) {
-        let (wall_clock, cx) = (&mut self.view.wall_clock, &self.shared.at(now));
+        let wall_clock = &mut self.view.wall_clock;
+        let cx = &self.shared.at(now);
         wall_clock.set(cx, unix_ms);
         if !self.met_others
             && cx.peers.is_empty()

@@ -87,7 +87,8 @@ impl Snapshots {
                 changes.push((id, member));
             }
         }
-        let (table, mut agreement) = (engine.table(), self.latest.agreement());
+        let table = engine.table();
+        let mut agreement = self.latest.agreement();
         // Counting takes a pass over the peers heard lately, and a tag does not change the result.
         if std::mem::take(&mut self.is_agreement_stale)
             || table.summary().view_id != self.latest.view_id()
@@ -109,7 +110,8 @@ impl Snapshots {
             ids.extend(std::mem::replace(&mut self.replaced, replacements.replaced().collect()));
             ids.extend(&self.replaced);
         }
-        let (strangers, own) = (&engine.view.strangers, engine.table().own_id());
+        let strangers = &engine.view.strangers;
+        let own = engine.table().own_id();
         let have_strangers_changed =
             std::mem::replace(&mut self.stranger_changes, strangers.changes())
                 != strangers.changes();

@@ -136,7 +136,8 @@ impl Engine {
 
         logging::frame_sent(&frame, self.shared.streams.get(id).map(|(_, address)| address));
         let mut message = FrameMessage::new(self.heartbeat(now, true), frame);
-        (message.datagrams, message.facts) = (datagrams, facts);
+        message.datagrams = datagrams;
+        message.facts = facts;
         StreamStep::Send(message.encode(self.shared.config.cluster))
     }
 

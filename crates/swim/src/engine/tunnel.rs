@@ -41,7 +41,8 @@ impl Engine {
     ) -> Vec<Bytes> {
         let mut others = std::mem::take(&mut self.shared.outbox);
         self.receive_tunneled(now, Source::Caller(address), peer, datagrams);
-        let (mut answers, mut room) = (Vec::new(), TUNNEL_BYTES);
+        let mut answers = Vec::new();
+        let mut room = TUNNEL_BYTES;
         while let Some(mut outgoing) = self.shared.outbox.pop() {
             // A ping must test the peer's recorded address.
             if outgoing.peer != Some(peer) || matches!(outgoing.body, Body::Ping { .. }) {

@@ -71,7 +71,9 @@ impl Fetches {
     /// Whether an ack with a larger epoch calls for a fetch.
     pub(crate) fn follows_epoch(&mut self, cx: &Context<'_>, epoch: u32) -> bool {
         if epoch > self.last_epoch {
-            (self.last_epoch, self.fruitless, self.last_began) = (epoch, 0, None);
+            self.last_epoch = epoch;
+            self.fruitless = 0;
+            self.last_began = None;
         }
         self.may_retry(cx)
     }
@@ -84,7 +86,8 @@ impl Fetches {
         let fetches =
             theirs != 0 && theirs != own && !is_busy && self.has_paused(cx, doublings_max);
         if fetches {
-            (self.last_hashes, self.busy.0) = ((own, theirs), cx.now);
+            self.last_hashes = (own, theirs);
+            self.busy.0 = cx.now;
         }
         fetches
     }
@@ -102,7 +105,8 @@ impl Fetches {
         let has_room =
             cx.streams.fetches().count() < RUNNING_MAX && cx.streams.fetches().all(|it| it != peer);
         if has_room && !cx.leaving && cx.streams.connect(Role::Fetch { peer, cursor: 0 }, address) {
-            (self.last_began, self.fruitless) = (Some(cx.now), self.fruitless.saturating_add(1));
+            self.last_began = Some(cx.now);
+            self.fruitless = self.fruitless.saturating_add(1);
         }
     }
 
@@ -114,7 +118,8 @@ impl Fetches {
         address: SocketAddr,
     ) {
         if !cx.leaving && cx.open_exchange_as(peer, address, Purpose::Join) {
-            (self.last_began, self.fruitless) = (Some(cx.now), self.fruitless.saturating_add(1));
+            self.last_began = Some(cx.now);
+            self.fruitless = self.fruitless.saturating_add(1);
         }
     }
 

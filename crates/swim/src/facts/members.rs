@@ -78,7 +78,8 @@ impl Default for MemberFacts {
 impl MemberFacts {
     /// Returns whether the claim is larger than the known one. Of equal claims, the earlier time is kept.
     pub(crate) fn merge(&mut self, now: Time, update: &Update) -> bool {
-        let (claim, since) = (Claim { over: None, ..update.claim }, now - update.age);
+        let claim = Claim { over: None, ..update.claim };
+        let since = now - update.age;
         let known = self.claim(claim.id).map(|known| known.version);
         let is_earlier = known == Some(claim.version) && Some(since) < self.since(claim.id);
         let is_larger = Some(claim.version) > known;

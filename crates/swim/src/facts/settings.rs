@@ -149,7 +149,8 @@ impl Settings {
         self.ordinary.expire(clocks.earliest_ms);
         self.unconfirmed.expire(clocks.earliest_ms);
         let all = self.all();
-        (self.bans, self.set) = (all.bans_at(clocks.own_ms), all.parameters());
+        self.bans = all.bans_at(clocks.own_ms);
+        self.set = all.parameters();
         self.hash = self.ordinary.list().hash();
     }
 
@@ -251,7 +252,8 @@ impl Settings {
     pub(crate) fn accept_unconfirmed(&mut self, clocks: Clocks) {
         if self.unconfirmed != SettingFacts::default() {
             self.epoch = self.epoch_in_force().saturating_add(1);
-            (self.ordinary, self.unconfirmed) = (self.all(), SettingFacts::default());
+            self.ordinary = self.all();
+            self.unconfirmed = SettingFacts::default();
             self.refresh(clocks);
         }
     }

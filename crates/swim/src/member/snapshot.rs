@@ -74,7 +74,8 @@ impl Members {
     }
 
     fn of(list: Arc<MemberList>, table: &Table, agreement: Agreement) -> Members {
-        let (own, view_id) = (table.own_life().instance, table.summary().view_id);
+        let own = table.own_life().instance;
+        let view_id = table.summary().view_id;
         Members { list, own, live: table.live_len(), view_id, agreement }
     }
 

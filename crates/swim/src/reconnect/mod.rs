@@ -125,7 +125,8 @@ impl Reconnect {
     /// Remembers which member is at the address of a seed.
     pub(crate) fn seed_answered(&mut self, address: SocketAddr, member: MemberId) {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.address == address) {
-            (seed.member, seed.has_refused) = (Some(member), false);
+            seed.member = Some(member);
+            seed.has_refused = false;
         }
     }
 
@@ -158,8 +159,9 @@ impl Reconnect {
             ping_address(cx, Some(*id), *address);
         }
 
-        let (lonely, mut missing, mut faded) =
-            (has_only_own_sessions(cx.table), Vec::new(), Vec::new());
+        let lonely = has_only_own_sessions(cx.table);
+        let mut missing = Vec::new();
+        let mut faded = Vec::new();
         for seed in self.seeds.iter().filter(|seed| is_missing(cx, seed)) {
             let fades_after =
                 if seed.has_refused { RECENT_TIME } else { cx.config.limits.roster_ttl };

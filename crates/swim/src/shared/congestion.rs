@@ -220,7 +220,9 @@ impl Context<'_> {
         let ping = history.iter_mut().rfind(|ping| (ping.peer, ping.nonce) == (peer, nonce));
         let Some(ping) = ping.filter(|ping| !ping.is_answered) else { return };
         let Some(path) = paths.get_mut(&peer) else { return };
-        let (period, sent, took) = (self.config.period, ping.at, self.now.since(ping.at));
+        let period = self.config.period;
+        let sent = ping.at;
+        let took = self.now.since(ping.at);
         // During congestion, the first round trip of a path may include the queue.
         let first = if self.now < *until { Duration::ZERO } else { took };
         let base = path.base.unwrap_or(first).min(took);
@@ -247,7 +249,8 @@ impl Context<'_> {
         // If streams overlap, this time is too short, which errs toward sending.
         let took = self.now.since(path.last_stream);
         if took <= path.prompt_within(STREAM_ROUND_TRIPS, self.config.period) {
-            (path.is_slow, path.streams_free_until) = (false, Time::MAX);
+            path.is_slow = false;
+            path.streams_free_until = Time::MAX;
         }
     }
 
@@ -338,7 +341,8 @@ impl Context<'_> {
         if self.congestion.until <= self.now || self.leaving {
             return false;
         }
-        let (path, period) = (self.congestion.paths.get(&peer), self.config.period);
+        let path = self.congestion.paths.get(&peer);
+        let period = self.config.period;
         let silence = path.and_then(|path| path.awaited_since).map(|at| self.now.since(at));
         let is_behind_queue = path.is_some_and(|path| path.is_slow) || silence > Some(period);
         match traffic {

@@ -123,7 +123,8 @@ impl Context<'_> {
     ) -> Option<Ping> {
         let record = self.table.get(id)?;
         let (life, address) = (record.claim.life(), record.attributes.address);
-        let (sent, by_stream) = (self.now, false);
+        let sent = self.now;
+        let by_stream = false;
         Some(Ping { id, life, address, sent, timeout, patience, purpose, by_stream })
     }
 
@@ -138,7 +139,8 @@ impl Context<'_> {
         let body = Body::Ping { nonce, target: Some(ping.target().process) };
         let mut outgoing = Outgoing::new(ping.address, Some(ping.id), body).with_news(news);
         if let Purpose::Size(bytes) = ping.purpose {
-            (outgoing.padded_bytes, outgoing.tunnel) = (Some(bytes), Tunnel::Never);
+            outgoing.padded_bytes = Some(bytes);
+            outgoing.tunnel = Tunnel::Never;
         }
         let verifies = ping.purpose == Purpose::Verify && self.has_observers();
         let is_probably_dead = verifies || self.is_probably_dead(ping.id);

@@ -61,7 +61,8 @@ impl Routes {
     /// The peer answered a ping that was sent to this address.
     pub(crate) fn verify(&mut self, now: Time, peer: MemberId, address: SocketAddr) {
         let route = self.entry(now, peer, address);
-        (route.used, route.is_verified) = (now, true);
+        route.used = now;
+        route.is_verified = true;
     }
 
     fn datagrams_pass(&mut self, peer: MemberId) {

@@ -87,7 +87,9 @@ impl Spread {
     /// Adopts new intervals. The gossip queue stays.
     pub(crate) fn reconfigure(&mut self, config: &Config, now: Time) {
         let Spread { limiter, catch_up, sketch_budget, .. } = Spread::new(config, now);
-        (self.limiter, self.catch_up, self.sketch_budget) = (limiter, catch_up, sketch_budget);
+        self.limiter = limiter;
+        self.catch_up = catch_up;
+        self.sketch_budget = sketch_budget;
     }
 
     /// Drops the gossip queue, the table round and the running reconciliations.

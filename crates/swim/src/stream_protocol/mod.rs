@@ -137,7 +137,8 @@ impl StreamHandlers {
             return Step::Close;
         }
 
-        let (hello_sent, serves) = (handler.hello_sent, handler.role == Role::Serve);
+        let hello_sent = handler.hello_sent;
+        let serves = handler.role == Role::Serve;
         handler.hello_sent = !serves || handler.hello_received;
         let purpose = match handler.role {
             Role::Probe { nonce, target } if !hello_sent => {
@@ -343,7 +344,8 @@ fn carrier_ping(cx: &Context<'_>, peer: MemberId) -> Frame {
 
 fn hello(cx: &Context<'_>, purpose: Purpose, after: Option<MemberId>) -> Hello {
     let own = own_record(cx.table).map(|record| record.update(cx.now));
-    let (protocol, unix_ms) = (cx.table.own_attributes().protocol, cx.table.unix_millis(cx.now));
+    let protocol = cx.table.own_attributes().protocol;
+    let unix_ms = cx.table.unix_millis(cx.now);
     Hello { purpose, protocol, own, parameters: None, after, bans: Vec::new(), unix_ms }
 }
 

@@ -52,7 +52,8 @@ impl LifeCycle for Accusations {
         );
         if accuses || (answers && self.by_member.contains_key(&id)) {
             let (generation, incarnation) = (claim.life().generation, claim.version.incarnation());
-            let (at, status) = (since, claim.status());
+            let at = since;
+            let status = claim.status();
             let accusation = Accusation { at, status, generation, incarnation, accuser, evidence };
             self.record(id, accusation);
         }

@@ -28,7 +28,8 @@ impl ViewAgreement {
 
     pub(crate) fn set_view(&mut self, id: u64, now: Time) {
         if id != self.id {
-            (self.id, self.changed) = (id, now);
+            self.id = id;
+            self.changed = now;
         }
     }
 

@@ -59,7 +59,8 @@ impl CensusTaker {
             return;
         }
         let unanswered: BTreeSet<MemberId> = cx.peers.iter().collect();
-        let (nonce, answers) = (cx.rng.random(), BTreeMap::new());
+        let nonce = cx.rng.random();
+        let answers = BTreeMap::new();
         let running = RunningCensus { nonce, to_ping: Vec::new(), unanswered, passes: 0, answers };
         self.running = Some(Box::new(running));
         cx.timers.set(Timer::Census, Some(cx.now));

@@ -143,7 +143,8 @@ impl Losses {
         self.latest.accusers.extend(change.accuser);
         self.latest.last = now;
         let burst = self.burst.get_or_insert(Burst { count: 0, first: now, last: now });
-        (burst.count, burst.last) = (burst.count + 1, now);
+        burst.count += 1;
+        burst.last = now;
     }
 }
 

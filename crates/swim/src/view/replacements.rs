@@ -245,8 +245,10 @@ impl Replacements {
             crowd.truncate(OCCUPANTS_MAX);
         }
 
-        (self.search_due, self.has_occupants) = (None, !occupants.is_empty());
-        let (mut found, mut earlier) = (BTreeMap::new(), Vec::new());
+        self.search_due = None;
+        self.has_occupants = !occupants.is_empty();
+        let mut found = BTreeMap::new();
+        let mut earlier = Vec::new();
         for (id, address) in missing {
             let occupants = occupants.get(&address).filter(|_| strangers.failed(id).is_none());
             visited += occupants.map_or(0, |occupants| occupants.len() - 1);

@@ -84,7 +84,8 @@ impl Strangers {
             *stranger = new;
         }
         self.changes += u64::from(stranger.host != Some(host));
-        (stranger.host, stranger.heard) = (Some(host), now);
+        stranger.host = Some(host);
+        stranger.heard = now;
         stranger
     }
 

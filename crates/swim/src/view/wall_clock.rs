@@ -98,7 +98,8 @@ impl WallClock {
         let by_ms = ahead_ms.saturating_sub(std::mem::replace(&mut self.own_ahead_ms, ahead_ms));
         self.unchecked_ms = self.unchecked_ms.saturating_add(by_ms);
         if self.unchecked_ms.unsigned_abs() >= STEP_MS {
-            (self.unchecked_ms, self.round) = (0, Round::Due);
+            self.unchecked_ms = 0;
+            self.round = Round::Due;
         }
     }
 

@@ -172,6 +172,19 @@ fn a_zone_avoids_a_lost_host_that_it_does_not_observe() {
     assert_zone_avoids_host(6, 2);
 }
 
+#[test]
+fn the_reports_of_a_lost_host_do_not_overload_a_slow_third_zone() {
+    let [lost, slow] = [0, 1].map(|zone| Vec::from_iter((zone..30).step_by(3)));
+    let cuts = vec![(vec![2], lost.clone()), (lost, vec![2])];
+    let limit = format!(
+        "{{ kind = 'bandwidth', at = '10s', kbit_per_s = 96, queue = '1s', nodes = {:?} }}",
+        names(&slow)
+    );
+    let mut run = Run::new(30, &(cut_faults(&cuts, 20, 200) + &limit), 1);
+    run.avoided_at(105);
+    assert_eq!(run.reported(EventKind::Failed, 0), [].into(), "{}", run.replay);
+}
+
 #[cfg(feature = "release-tests")]
 #[test]
 fn every_zone_avoids_every_lost_host() {

@@ -1,7 +1,8 @@
 //! When this node's link to a member becomes unreachable, and when that ends.
 //!
 //! An unreachable member gets no work from this node, but stays alive. There are two independent causes: an **overdue
-//! silence** and a **bad link**. The member is reachable only while neither holds. D is the detection time.
+//! silence** and a **bad link**. The member is reachable only while neither holds. D is the detection time. Only the
+//! detector `observers` keeps this state.
 //!
 //! # Silence
 //! ```text

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!   a bad link ── still bad after 15 T ──┬─> reported in this node's attributes ──> partially reachable, in every view
-//!   the overdue silence of a subject ────┘
+//!   the overdue silence of a subject ────┤
+//!   or else of a reporter of this node ──┘
 //!   isolated for the detection time ──> all members are unreachable from here, each until its own ack
 //! ```
 //! `link_state.rs` says when a single link becomes unreachable, and when that ends.
@@ -228,29 +229,25 @@ impl FailureDetector {
         let silent = subjects.filter(|id| self.records.get(*id).is_overdue()).collect();
         let lasting = cx.now - cx.config.period * REPORT_AFTER;
         let bad = self.records.iter().filter_map(|(id, it)| Some((it.state.bad_since()?, id)));
-        let mut bad = Vec::from_iter(bad.filter(|(since, _)| *since <= lasting));
-        for id in self.silent_reporters(cx) {
-            if bad.iter().all(|(_, listed)| *listed != id) {
-                bad.push((cx.now, id));
-            }
+        let mut report = report(silent, bad.filter(|(since, _)| *since <= lasting).collect());
+        if report.is_empty() {
+            report.extend(self.silent_reporter(cx));
         }
 
-        let report = report(silent, bad);
         if report != cx.table.own_attributes().unreachable {
             self.reach.next_report = cx.now + cx.config.period * REPORT_EVERY;
             self.conclude(Conclusion::Report(report));
         }
     }
 
-    /// The silent members that report this node, and that this node reports in turn. Such a member may have no observer
-    /// on this side of the cut. One report is enough, and more would overload a slow link.
-    fn silent_reporters(&self, cx: &Context<'_>) -> Vec<MemberId> {
+    /// A silent member that reports this node, and that no other node reports. It may have no observer on this side of the
+    /// cut. All members ping a reported member, which can overload a slow link, so only a node without another report adds it.
+    fn silent_reporter(&self, cx: &Context<'_>) -> Option<MemberId> {
         let own_report = &cx.table.own_attributes().unreachable;
         let is_wanted =
             |id| own_report.contains(&id) || !(self.reach.is_reported(id) || cx.has_congestion());
-        let mut reporters = Vec::from_iter(self.reach.reporters(cx.table.own_id()));
-        reporters.retain(|id| is_wanted(*id) && self.records.get(*id).is_overdue());
-        reporters
+        let mut reporters = self.reach.reporters(cx.table.own_id());
+        reporters.find(|id| is_wanted(*id) && self.records.get(*id).is_overdue())
     }
 
     /// The attributes of a member changed, or it is gone: its report may have changed.

@@ -140,6 +140,9 @@
 //! - A node reports members that have been unreachable for 15 T. Only their observers investigate.
 //!   - Why: All views show a partial partition, with little traffic.
 //!   - Test: `gray-link-partial`.
+//! - A node without another report reports one silent member that reports it, unless another node does.
+//!   - Why: That member may have no observer on this side of the cut.
+//!   - Test: `a_zone_avoids_a_lost_host_that_it_does_not_observe`.
 //! - Reported members and lasting suspects are pinged every 2 D, or every 4 D while they answer.
 //!   - Why: A report alone changes nothing.
 //!   - Test: `a_report_of_a_peer_only_makes_a_node_ping_the_member_itself`.

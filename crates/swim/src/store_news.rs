@@ -52,6 +52,7 @@ pub fn follow_members(store: &mut Store, event: &Event) {
 
 fn follow_member(store: &mut Store, member: &Member) {
     store.set_member(member.name(), member.life().instance, member.is_live());
+    store.set_unreachable(member.id(), member.is_unreachable());
 }
 
 #[derive(Clone, Debug, Default)]
@@ -89,8 +90,35 @@ impl StoreNews {
 
 #[cfg(test)]
 mod tests {
+    use headcount_store::{Limits, Output};
+
     use super::*;
-    use crate::shared::fixture::{heartbeat, id};
+    use crate::member::Observed;
+    use crate::shared::fixture::{after, heartbeat, id, life, name, shared_state};
+
+    #[test]
+    fn gossip_skips_unreachable_peers_unless_no_other_is_left() {
+        let shared = shared_state(4);
+        let mut store = Store::new(after(0), &name(0), life(0).instance, Limits::default(), 1);
+        store.set_complete();
+        let cases: [(&[usize], &[usize]); 3] =
+            [(&[1, 2], &[3]), (&[1, 2, 3], &[1, 2, 3]), (&[3], &[1, 2])];
+        for (second, (unreachable, expected)) in (1..).zip(cases) {
+            for place in 1..4 {
+                let observed =
+                    Observed { unreachable: unreachable.contains(&place), ..Observed::default() };
+                let peer = Member::new(shared.table.get(id(place)).unwrap(), observed);
+                follow_member(&mut store, &peer);
+            }
+
+            let now = after(second * 1_000);
+            store.set(now, "key", second.to_string()).unwrap();
+            store.tick(now);
+            let outputs = std::iter::from_fn(|| store.poll_output());
+            let targets = outputs.map(|(Output::Tell(peer, _) | Output::Ask(peer, _))| peer);
+            assert_eq!(BTreeSet::from_iter(targets), expected.iter().copied().map(id).collect());
+        }
+    }
 
     #[test]
     fn at_most_256_messages_wait_for_the_driver() {

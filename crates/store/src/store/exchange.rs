@@ -46,6 +46,8 @@ pub(super) struct Exchange {
     next_reminder: Time,
     next_comparison: Time,
     pub(super) peers: Peers,
+    /// The live peers that this member cannot reach.
+    unreachable: BTreeSet<MemberId>,
     pub(super) random: Xoshiro256PlusPlus,
     pub(super) pulls: Pulls,
     pub(super) outputs: VecDeque<Output>,
@@ -60,6 +62,7 @@ impl Exchange {
             next_reminder: now,
             next_comparison: now,
             peers: Peers::new(own),
+            unreachable: BTreeSet::new(),
             random: Xoshiro256PlusPlus::seed_from_u64(seed),
             pulls: Pulls::default(),
             outputs: VecDeque::new(),
@@ -68,6 +71,7 @@ impl Exchange {
 
     pub(super) fn set_peer(&mut self, id: MemberId, is_live: bool) {
         self.pulls.sources.forget_failures(id);
+        self.unreachable.remove(&id);
         if is_live {
             self.peers.insert(id, &mut self.random);
         } else {
@@ -75,10 +79,16 @@ impl Exchange {
         }
     }
 
-    /// Sends a message to a few random peers.
+    /// Sends a message to a few random peers. It skips unreachable peers, unless no other is left: a datagram that waits
+    /// for ARP takes room in the socket's send buffer, which the pings to healthy members need.
     fn gossip(&mut self, message: &Message) {
+        let mut skipped = Vec::new();
+        if self.unreachable.len() < self.peers.len() {
+            skipped.extend(&self.unreachable);
+        }
+
         let mut targets = Vec::new();
-        self.peers.gossip_targets(&mut self.random, GOSSIP_FANOUT, &mut targets);
+        self.peers.sample(&mut self.random, GOSSIP_FANOUT, &skipped, &mut targets);
         targets.into_iter().for_each(|peer| self.send_datagram(peer, message.clone()));
     }
 
@@ -90,6 +100,16 @@ impl Exchange {
 }
 
 impl Store {
+    /// Sets whether a live member is unreachable from here. Only gossip avoids such a member.
+    #[doc(hidden)]
+    pub fn set_unreachable(&mut self, id: MemberId, is_unreachable: bool) {
+        if is_unreachable && self.exchange.peers.contains(id) {
+            self.exchange.unreachable.insert(id);
+        } else {
+            self.exchange.unreachable.remove(&id);
+        }
+    }
+
     /// The next message to send. Call it until it returns `None`.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.exchange.outputs.pop_front()

@@ -21,6 +21,10 @@ const PORT_ATTEMPTS: usize = 32;
 /// less.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
+/// Requested UDP send buffer, which Linux doubles. By default, the datagrams that wait for one neighbor's ARP reply can take
+/// this much. A larger buffer would delay pings behind a slow link.
+const SEND_BUFFER_BYTES: usize = 208 << 10;
+
 /// A silent stream sends a probe at this interval. Some firewalls forget a stream after four minutes.
 const KEEPALIVE: Duration = Duration::from_secs(120);
 
@@ -216,6 +220,10 @@ fn bind_both(
     let datagram = port_probe::bind_own(local, may_probe)?;
     // Best effort: a smaller buffer only drops more datagrams in a burst.
     let _ = datagram.set_recv_buffer_size(RECEIVE_BUFFER_BYTES);
+    // A larger default is the operator's choice.
+    if datagram.send_buffer_size().is_ok_and(|bytes| bytes <= SEND_BUFFER_BYTES) {
+        let _ = datagram.set_send_buffer_size(SEND_BUFFER_BYTES);
+    }
     Ok((datagram.into(), tcp, local))
 }
 
@@ -257,6 +265,13 @@ mod tests {
         assert_ne!(port, 0);
         assert_eq!(udp.udp.local_addr().expect("bound").port(), port);
         assert_eq!(udp.tcp.local_addr().expect("bound").port(), port);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn one_unresolved_neighbor_cannot_fill_the_send_buffer() {
+        let udp = Udp::bind(at("127.0.0.1:0")).await.expect("free ports");
+        assert!(socket2::SockRef::from(&udp.udp).send_buffer_size().unwrap() > 208 << 10);
     }
 
     #[tokio::test]

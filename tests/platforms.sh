@@ -12,4 +12,4 @@ done
 
 cargo check --target $macos --workspace --all-targets
 # The agent, the failover hooks and the end-to-end tests need Unix sockets, signals and process groups.
-cargo check --target $windows --workspace --exclude headcount-{cli,lab,tests}
+cargo check --target $windows --workspace --exclude=headcount-{cli,lab,tests}

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-use headcount::files::{Draft, resolve};
+use headcount::files::{Draft, open_resolved, resolve};
 use rustix::fs::{Access, access};
 
 /// Fails if [`replace`] would.
@@ -21,7 +21,7 @@ pub(super) fn check(path: &Path) -> io::Result<()> {
 
 /// `None` if there is no file.
 pub(super) fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
+    match fs::read(resolve(path)?) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         contents => contents.map(Some),
     }
@@ -68,7 +68,7 @@ fn rename_draft(path: &Path, contents: &[u8]) -> io::Result<()> {
 
 fn overwrite(path: &Path, contents: &[u8]) -> io::Result<()> {
     // Truncated last, so that no reader finds the file empty.
-    let mut file = File::options().write(true).open(path)?;
+    let mut file = open_resolved(path, File::options().write(true))?;
     file.write_all(contents)?;
     file.set_len(contents.len() as u64)?;
     file.sync_all()

@@ -56,6 +56,7 @@ impl RenderedFile {
         if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(invalid("is not a regular file; name a file".to_owned()));
         }
+        headcount::files::resolve(path).map_err(|error| invalid(error.to_string()))?;
         disk::check(path).map_err(|error| {
             let cause = match error.kind() {
                 io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
@@ -146,8 +147,7 @@ impl RenderedFile {
 }
 
 fn replace(path: &Path, text: &str) -> Result<bool, String> {
-    // The kind alone, because the whole error has the random name of the draft and would be logged each time.
-    let describe = |error: io::Error| format!("it cannot be written: {}", error.kind());
+    let describe = |error: io::Error| format!("it cannot be written: {error}");
     block_in_place(|| disk::replace(path, text.as_bytes())).map_err(describe)
 }
 

@@ -35,6 +35,8 @@ mod metrics;
 mod missing;
 mod mistakes;
 mod operations;
+#[cfg(all(target_os = "linux", feature = "system-tests"))]
+mod paths;
 mod plot;
 mod plot_spread;
 mod replaced;

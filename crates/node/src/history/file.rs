@@ -39,8 +39,10 @@ const HEAD_START: &[u8] = br#"{"line":"head","version":"#;
 #[derive(Debug)]
 pub(super) struct HistoryFile {
     path: PathBuf,
+    /// See [`files::resolve_with_owner`].
+    owner: Option<u32>,
     cluster: String,
-    /// `None`: there was none, and the disk took no new one.
+    /// `None`: there was none, and the disk took no new one. On Windows, also after a failed rewrite.
     file: Option<File>,
     /// It may have lines that are not in the history, so a copy is kept before it is replaced.
     has_unread_lines: bool,
@@ -79,15 +81,27 @@ impl HistoryFile {
         let problem = |problem: String| NodeError::setting("history_file", path.display(), problem);
         let cannot = |what: &'static str| {
             move |error: io::Error| {
-                problem(format!("cannot be {what}: {error}; use a file in a writable folder"))
+                let remedy =
+                    files::mount_remedy(&error).unwrap_or("use a file in a writable folder");
+                problem(format!("cannot be {what}: {error}; {remedy}"))
             }
         };
 
-        let mut options = OpenOptions::new();
-        options.read(true).append(true).create(true);
-        let file = match options.open(path) {
+        // A device or a pipe. Links such as `/dev/stdout` have no target that could be opened.
+        if path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+            return Ok(None);
+        }
+        // With the resolved path, a rewrite keeps a symbolic link intact, and replaces the locked file even if a link
+        // has changed since.
+        let (target, owner) = files::resolve_with_owner(path)
+            .map_err(|error| problem(format!("cannot be opened: {error}")))?;
+
+        let file = match files::open_resolved(
+            &target,
+            OpenOptions::new().read(true).append(true).create(true),
+        ) {
             // It can still be read.
-            Err(error) if is_disk_fault(&error) => File::open(path).ok(),
+            Err(error) if is_disk_fault(&error) => open_to_read(&target).ok(),
             opened => Some(opened.map_err(cannot("opened"))?),
         };
         if file.as_ref().is_some_and(|file| !lock(file, path)) {
@@ -100,11 +114,6 @@ impl HistoryFile {
             return Ok(None);
         }
 
-        // With the resolved path, a rewrite keeps a symbolic link intact, and replaces the locked file even if a link
-        // has changed since.
-        let resolved_path = fs::canonicalize(path)
-            .or_else(|_| files::resolve(path).and_then(std::path::absolute))
-            .map_err(cannot("resolved"))?;
         let contents = file.as_ref().map(FileContents::read).transpose().map_err(cannot("read"))?;
         let contents = contents.unwrap_or_default();
         if let Some(other) = contents.cluster.as_ref().filter(|other| *other != cluster) {
@@ -113,7 +122,8 @@ impl HistoryFile {
         }
 
         let mut opened = HistoryFile {
-            path: resolved_path,
+            path: files::with_canonical_folder(&target).unwrap_or(target),
+            owner,
             cluster: cluster.to_owned(),
             has_unread_lines: file.is_none() || contents.unreadable > 0,
             file,
@@ -163,11 +173,6 @@ impl HistoryFile {
     /// Rewrites the file. The new file replaces the old one only when it is complete, so a crash
     /// leaves one of them whole.
     pub(super) fn rewrite(&mut self, history: &History) -> io::Result<()> {
-        let needs_copy = self.has_unread_lines && self.path.exists();
-        // The file may have appeared after the start.
-        if needs_copy && is_unrelated(&File::open(&self.path)?)? {
-            return Err(io::Error::other("it is not a history file"));
-        }
         let fresh = Draft::new(&self.path, Draft::PRIVATE)?;
         let mut out = BufWriter::new(&fresh.file);
         let head = Line::Head { version: VERSION, cluster: self.cluster.clone() };
@@ -180,9 +185,19 @@ impl HistoryFile {
         if let Some(Ok(metadata)) = self.file.as_ref().map(File::metadata) {
             fresh.file.set_permissions(metadata.permissions())?;
         }
+        fresh.set_owner(self.owner);
         // Missing support for locks was logged when the file was opened.
         let _ = fresh.file.try_lock();
+
+        // On Windows, the lock would also prevent the copy.
+        files::close_on_windows(&mut self.file);
+        let needs_copy = self.has_unread_lines && self.path.exists();
+        // The file may have appeared after the start.
+        if needs_copy && is_unrelated(&open_to_read(&self.path)?)? {
+            return Err(io::Error::other("it is not a history file"));
+        }
         let file = if needs_copy { self.replace_and_keep_copy(fresh)? } else { fresh.commit()? };
+
         self.has_unread_lines = false;
         let _ = files::sync_folder_of(&self.path);
         self.size_bytes = file.metadata()?.len();
@@ -198,7 +213,7 @@ impl HistoryFile {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".unreadable-{}", unix_millis()));
         let copy = PathBuf::from(name);
-        let replaced = fs::copy(&self.path, &copy).and_then(|_| fresh.commit());
+        let replaced = copy_without_links(&self.path, &copy).and_then(|()| fresh.commit());
         match replaced {
             // Not a `Problem`: it happens once.
             Ok(_) => {
@@ -208,6 +223,18 @@ impl HistoryFile {
         }
         replaced
     }
+}
+
+fn open_to_read(target: &Path) -> io::Result<File> {
+    files::open_resolved(target, OpenOptions::new().read(true))
+}
+
+/// `fs::copy` would write through a link that another user has put at the new name.
+fn copy_without_links(from: &Path, to: &Path) -> io::Result<()> {
+    let (mut original, mut copy) = (open_to_read(from)?, Draft::new(to, Draft::PRIVATE)?);
+    io::copy(&mut original, &mut copy.file)?;
+    copy.file.set_permissions(original.metadata()?.permissions())?;
+    copy.commit().map(drop)
 }
 
 /// Whether the file holds something other than a history. A file that a crash has left empty, zeroed or with an
@@ -420,6 +447,7 @@ mod tests {
         let path = folder.path().join("late");
         let late = || HistoryFile {
             path: path.clone(),
+            owner: None,
             cluster: "test".to_owned(),
             file: None,
             has_unread_lines: true,

@@ -1,13 +1,16 @@
 //! Replaces files so that a crash leaves the old or the new contents. All functions may block.
 //!
-//! Errors have the system's message and no path. This module also serves the `headcount` program. It is no stable
+//! The system's errors get no path. This module also serves the `headcount` program. It is no stable
 //! interface.
 
-use std::fs::{self, File};
+#[cfg(unix)]
+mod links;
+
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use tempfile::{Builder, TempPath};
+use tempfile::Builder;
 
 /// As in Linux.
 const LINKS_MAX: usize = 40;
@@ -16,15 +19,67 @@ const LINKS_MAX: usize = 40;
 ///
 /// # Errors
 /// The system would not follow a link: it is part of a cycle, or another user has put it into a folder such as `/tmp`.
+/// Or this process is root, and a link's owner could not change the target.
 pub fn resolve(path: &Path) -> io::Result<PathBuf> {
-    let mut path = path.to_owned();
-    for _ in 0..=LINKS_MAX {
-        let Ok(target) = fs::read_link(&path) else { return Ok(path) };
+    resolve_with_owner(path).map(|(target, _)| target)
+}
+
+/// Also returns the owner that the target must keep, or else the next start would refuse the link. See
+/// [`Draft::set_owner`].
+///
+/// # Errors
+/// As for [`resolve`].
+pub fn resolve_with_owner(path: &Path) -> io::Result<(PathBuf, Option<u32>)> {
+    let (mut path, mut followed) = (path.to_owned(), Vec::new());
+    while let Some(link) = path.symlink_metadata().ok().filter(fs::Metadata::is_symlink) {
+        if followed.len() == LINKS_MAX {
+            return Err(io::Error::other("too many levels of symbolic links"));
+        }
+        followed.push(link);
+        let target = fs::read_link(&path)?;
         path.try_exists()?;
         path.pop();
         path.push(target);
     }
-    Err(io::Error::other("too many levels of symbolic links"))
+
+    #[cfg(unix)]
+    let owner = links::check(&followed, &path)?;
+    #[cfg(not(unix))]
+    let owner = None;
+    Ok((path, owner))
+}
+
+/// Opens a result of [`resolve`].
+///
+/// # Errors
+/// On Unix, also if a link has taken the file's place since.
+pub fn open_resolved(target: &Path, options: &mut OpenOptions) -> io::Result<File> {
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::custom_flags(
+        options,
+        rustix::fs::OFlags::NOFOLLOW.bits().cast_signed(),
+    );
+    options.open(target)
+}
+
+/// A path that later changes of linked folders or of the working directory do not affect. There is none below a folder
+/// that this user may not search.
+pub(crate) fn with_canonical_folder(path: &Path) -> Option<PathBuf> {
+    let folder = folder_of(path).canonicalize().ok().filter(|folder| folder.exists())?;
+    Some(folder.join(path.file_name()?))
+}
+
+/// Windows does not replace an open file. Elsewhere the file stays open, so that its lock has no gap.
+pub(crate) fn close_on_windows(file: &mut Option<File>) {
+    if cfg!(windows) {
+        *file = None;
+    }
+}
+
+/// The remedy, if a file could not be replaced because it is a mount point.
+pub fn mount_remedy(error: &io::Error) -> Option<&'static str> {
+    (error.kind() == ErrorKind::ResourceBusy)
+        .then_some("a mounted file cannot be replaced, so mount its folder instead")
 }
 
 /// Makes it durable that this file was replaced or removed.
@@ -43,7 +98,7 @@ fn folder_of(path: &Path) -> &Path {
 #[derive(Debug)]
 pub struct Draft {
     pub file: File,
-    path: TempPath,
+    path: DraftPath,
     target: PathBuf,
 }
 
@@ -71,26 +126,57 @@ impl Draft {
         Draft::create(Builder::new().prefix(&name).rand_bytes(0), target, mode)
     }
 
-    fn create(name: &Builder<'_, '_>, target: &Path, mode: u32) -> io::Result<Draft> {
+    fn create(name: &mut Builder<'_, '_>, target: &Path, mode: u32) -> io::Result<Draft> {
         let mut options = File::options();
         options.read(true).write(true).create_new(true);
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
         #[cfg(not(unix))]
         let _ = mode;
-        // `tempfile_in` would add the path to errors.
-        let (file, path) = name.make_in(folder_of(target), |path| options.open(path))?.into_parts();
-        Ok(Draft { file, path, target: target.to_owned() })
+
+        // `tempfile` only picks the name. Its paths are absolute, which fails below a folder that this user may not search.
+        let open = |absolute: &Path| {
+            let path = folder_of(target).join(absolute.file_name().unwrap_or_default());
+            options.open(&path).map(|file| (file, path))
+        };
+        let (file, path) = name.disable_cleanup(true).make_in(folder_of(target), open)?.into_file();
+        Ok(Draft { file, path: DraftPath { path, is_renamed: false }, target: target.to_owned() })
+    }
+
+    /// Gives the draft to this user, if the system allows that.
+    pub fn set_owner(&self, owner: Option<u32>) {
+        #[cfg(unix)]
+        if owner.is_some() {
+            let _ = std::os::unix::fs::fchown(&self.file, owner, None);
+        }
+        #[cfg(not(unix))]
+        let _ = owner;
     }
 
     /// Syncs the draft and renames it. Returns the open file, with any lock. See also [`sync_folder_of`].
     ///
     /// # Errors
     /// The target is unchanged then.
-    pub fn commit(self) -> io::Result<File> {
+    pub fn commit(mut self) -> io::Result<File> {
         self.file.sync_all()?;
-        self.path.persist(self.target)?;
+        fs::rename(&self.path.path, &self.target)?;
+        self.path.is_renamed = true;
         Ok(self.file)
+    }
+}
+
+/// Removes a draft that was not committed.
+#[derive(Debug)]
+struct DraftPath {
+    path: PathBuf,
+    is_renamed: bool,
+}
+
+impl Drop for DraftPath {
+    fn drop(&mut self) {
+        if !self.is_renamed {
+            let _ = fs::remove_file(&self.path);
+        }
     }
 }
 

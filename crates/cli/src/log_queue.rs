@@ -102,7 +102,7 @@ pub(crate) fn write(line: &[u8]) {
     }
 }
 
-/// As [`write`], for the output of a user's handler or hook, which is not redacted.
+/// As [`write`], for the output of a user's handler or hook, from which the caller has removed the tickets.
 pub(crate) fn write_output(bytes: &[u8]) {
     match QUEUE.get() {
         Some(queue) => queue.push_entry(Entry::Output(bytes.to_vec())),

@@ -3,6 +3,7 @@
 mod descendants;
 mod killer;
 mod process;
+mod tickets;
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -20,8 +21,9 @@ use tokio::time::timeout;
 pub(crate) use descendants::{Descendants, MARK, Survivors, finish_searches};
 pub(crate) use killer::Killer;
 pub(crate) use process::Process;
+pub(crate) use tickets::without_tickets;
 
-/// At most this many bytes of the output are kept, from its end.
+/// This many bytes of the output are kept, from its end, and the rest of a ticket that reaches into them.
 const OUTPUT_BYTES: usize = 1_000;
 
 /// What a command has written arrives within this time after its exit. A service that it leaves running keeps the
@@ -143,7 +145,8 @@ impl Output {
                 let mut last = locked(&shared);
                 last.extend_from_slice(&buffer[..bytes]);
                 let excess = last.len().saturating_sub(OUTPUT_BYTES);
-                last.drain(..excess);
+                let cut = tickets::cut_before_ticket(&last, excess);
+                last.drain(..cut);
             }
         });
         Output { last, reader }

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::child::Child;
+use crate::child::{Child, without_tickets};
 use crate::failure::Failure;
 use crate::{input, log_queue, output};
 use log::say;
@@ -126,7 +126,7 @@ impl Command {
     ) -> Result<Running, String> {
         let start = |command: &mut tokio::process::Command| {
             command.args(&self.arguments).envs(variables.iter().cloned()).stdin(Stdio::piped());
-            Child::start(command, on_stdout.clone(), self.log)
+            Child::start(command, on_stdout.clone(), without_tickets(self.log))
         };
         // The shell does not parse the arguments.
         let start_in_shell = |script: &str| {
@@ -159,7 +159,7 @@ impl Command {
         input: impl Into<Vec<u8>>,
     ) -> Result<(), String> {
         let (program, begun) = (&self.name, Instant::now());
-        let mut running = self.start(&variables, input.into(), self.log)?;
+        let mut running = self.start(&variables, input.into(), without_tickets(self.log))?;
         let failure = match timeout(self.time_limit, running.child.ended()).await {
             Ok(Ok(exit)) => exit.failure(),
             Ok(Err(error)) => Some(format!("failed: {error}")),

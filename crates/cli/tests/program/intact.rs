@@ -7,10 +7,38 @@ const HASH: &str = "ypeBEsobvcr6wjGzmiPcTaeG7/gUfE5yuYB3ha/uSLs=";
 const OTHER_HASH: &str = "PiPoFgA5WUoziU9lZOGxNIu9egCI1CxKy3PurtWcAJ0=";
 
 #[test]
-fn the_output_of_a_handler_is_not_redacted() {
+fn a_hash_in_the_output_of_a_handler_is_not_redacted() {
     let agent = Agent::join("a", &[]);
     let watch = headcount(&["watch", "--agent", &agent.http, "--once", "--", "echo", HASH]);
     assert!(watch.stderr.contains(HASH), "{}", watch.stderr);
+}
+
+#[test]
+fn a_ticket_in_the_output_of_a_handler_is_redacted_across_reads() {
+    let agent = Agent::join("a", &[]);
+    let pieces = r"'\377 hhc1_AbcdEfghIjklMnop, hc1_Abcd' EfghIjklMnop 'Qr-_ hc' \
+                   '1_AbcdEfghIjklMnop hc1_headcount-agent_1 hc1_End'";
+    let expected = b"\xff h[secret], [secret] hc[secret] hc1_headcount-agent_1 hc1_End";
+    // The text `hc` is logged only if a read ends with it.
+    let text = |bytes: &[u8]| bytes.escape_ascii().to_string().replace("hc[", "[");
+    for stream in [1, 2] {
+        let script = format!(r#"for it in {pieces}; do printf "$it"; sleep 0.1; done >&{stream}"#);
+        let mut watch = headcount_tests::program_command();
+        watch.args(["watch", "--agent", &agent.http, "--once", "--", "sh", "-c", &script]);
+        let log = text(&watch.output().unwrap().stderr);
+        assert!(log.contains(&text(expected)), "{log}");
+    }
+}
+
+#[test]
+fn a_ticket_in_the_output_of_a_hook_is_redacted_even_where_the_quote_is_cut() {
+    let voter = crate::lead::Voter::start();
+    let log = std::fs::File::create(format!("{}/stderr", voter.path())).unwrap();
+    let hook = format!("echo hc1_{} {} >&2; false", "Abcd".repeat(20), ".".repeat(970));
+    let _candidate = voter.candidate_logging_to(log.into(), &["--on-promote", &hook]);
+    eventually("the hook fails", || voter.written("stderr").contains("exit status 1"));
+    let log = voter.written("stderr");
+    assert!(log.contains("[secret]") && !log.contains("Abcd"), "{log}");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use headcount_failover::{Action, Duty, Hook, Leader, OrphanWatch, Record, Service};
+use headcount_failover::{Action, Duty, Hook, Leader, OrphanWatch, Record, Service, Written};
 use headcount_lead::ledger::Advice;
 use headcount_lead::{Answer, time_since_boot};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
@@ -16,14 +16,15 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
+use super::channel::Channel;
 use super::command::Commands;
 use super::duty::DutyFile;
 use super::hook::Running;
-use super::lock::{Lock, Paths, read};
+use super::lock::{Lock, Paths, read_text};
 use super::saver::Saver;
 use super::seats::Seats;
 use super::takeover::Takeover;
-use super::{Args, RESUME, say, unfinished};
+use super::{Args, DUPLICATE, RESUME, already_led, say, unfinished};
 use crate::api::groups::{Findings, ReportRequest, printable};
 use crate::child::Survivors;
 use crate::failure::Failure;
@@ -34,6 +35,9 @@ const AGENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a guard that exits waits for its last write to the `--state` file.
 const SAVE_DEADLINE: Duration = Duration::from_secs(1);
+
+/// The key of the warning that the lease is not recorded.
+const RECORD_WARNING: &str = "record";
 
 /// What a guard waits for.
 enum Event {
@@ -51,6 +55,7 @@ struct Guard {
     commands: Commands,
     seats: Seats,
     paths: Paths,
+    channel: Channel,
     saver: Saver,
     /// What the lock file says about the seat.
     seat: Option<Record>,
@@ -58,8 +63,10 @@ struct Guard {
     held: Option<Hook>,
     /// `None` while nothing runs and another guard may take over.
     lock: Option<Lock>,
+    /// The lock file was removed, and another guard has locked the new file.
+    is_displaced: bool,
     running: Option<(Hook, Running)>,
-    /// The warnings from the last run of `--check` and of `--position`, and about missing programs.
+    /// The warnings from the last run of `--check` and of `--position`, about missing programs, and about the lock file.
     warnings: BTreeMap<&'static str, Vec<String>>,
     /// The processes of unfinished hooks that could not be killed.
     survivors: Survivors,
@@ -81,6 +88,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     }
     let Args { agent, lease, commands, state, cleanup, .. } = args;
     let paths = Paths::new(&agent.key(), &commands.group);
+    let channel = Channel::inherit().map_err(|error| Failure::input("watchdog", error))?;
     let mut orders = BufReader::new(tokio::io::stdin()).lines();
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
     // The hook of a killed guard holds the lock for a moment. A stop at that moment must still demote the service.
@@ -88,10 +96,11 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let (rules, seats) = (commands.rules(lease), Seats::new(agent, commands.group.clone()));
     let mut watch = OrphanWatch::new(lease, rules.command_timeout);
     if resumes {
-        watch.resume(time_since_boot(), read(&paths.commands));
+        watch.resume(time_since_boot(), channel.latest(&paths.commands));
     }
     let takeover = Takeover {
         path: &paths.commands,
+        channel: &channel,
         group: &commands.group,
         seats: &seats,
         watch,
@@ -101,7 +110,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         return Ok(());
     };
     let survivors = unfinished::kill(&paths.hook);
-    let last = read(&paths.commands).map(|written| written.record);
+    let last = channel.latest(&paths.commands).map(|written| written.record);
     // Each process has random keys.
     let term = RandomState::new().hash_one(time_since_boot());
     let follows = rules.follows || rules.replication.is_some();
@@ -121,7 +130,9 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         commands,
         seats,
         paths,
+        channel,
         lock: Some(lock),
+        is_displaced: false,
         running: None,
         warnings,
         survivors: Survivors::default(),
@@ -221,7 +232,7 @@ async fn serve(
         }
     }
     guard.saver.is_saved_within(SAVE_DEADLINE).await;
-    Ok(())
+    if guard.is_displaced { Err(already_led(&guard.commands.group)) } else { Ok(()) }
 }
 
 impl Guard {
@@ -253,6 +264,7 @@ impl Guard {
 
     /// Does all that is due. Returns whether the guard goes on.
     fn act_on_all(&mut self, service: &mut Service) -> bool {
+        self.restore_lock(service);
         let now = time_since_boot();
         // The service comes first, because it may no longer want the held hook.
         while let Some(action) = service.poll(now).or_else(|| self.release_held()) {
@@ -266,6 +278,17 @@ impl Guard {
             self.lock = None;
         }
         true
+    }
+
+    /// A guard that was faster has no record, so it demotes the service but cannot fence it. This guard therefore
+    /// finishes a demotion of its own before it exits.
+    fn restore_lock(&mut self, service: &mut Service) {
+        let is_taken = matches!(self.lock.as_mut().map(Lock::restore), Some(Ok(false)));
+        // Another user's file must not stop the service. `write` reports all other failures.
+        if is_taken && read_text(&self.paths.commands).is_some() {
+            self.is_displaced = true;
+            service.stop(DUPLICATE);
+        }
     }
 
     fn release_held(&mut self) -> Option<Action> {
@@ -362,9 +385,34 @@ impl Guard {
         if !(service.duty().is_paused() && self.saver.is_writing()) {
             self.seat = service.seat();
         }
-        // The lock file is in memory, so this does not block. If it fails, the next guard of a killed `headcount lead`
-        // demotes the service, but does not fence it.
-        let _ = lock.write(service.alive_until(time_since_boot()), self.seat);
+
+        // Both files are in memory, so this does not block.
+        let at = service.alive_until(time_since_boot());
+        let reported = self.channel.write(self.seat.map(|record| Written { at, record }));
+        let saved = match lock.is_removed() {
+            true => Err(io::Error::other("the file was removed")),
+            false => lock.write(at, self.seat),
+        };
+        match saved.and(reported) {
+            Ok(()) => _ = self.warnings.remove(RECORD_WARNING),
+            Err(error) => {
+                // A waiting guard must still see that this one runs.
+                lock.touch();
+                self.warn_of_lost_record(&error);
+            }
+        }
+    }
+
+    fn warn_of_lost_record(&mut self, error: &io::Error) {
+        self.warnings.entry(RECORD_WARNING).or_insert_with(|| {
+            let warning = format!(
+                "cannot write {}: {error}, so a restarted `headcount lead` could not fence the service; check that \
+                 folder's free space",
+                self.paths.commands.display()
+            );
+            say(&self.commands.group, &warning);
+            vec![printable(&warning)]
+        });
     }
 }
 

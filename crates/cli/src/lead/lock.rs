@@ -72,6 +72,20 @@ impl Lock {
         }
     }
 
+    /// Creates and locks the file again if it was removed, as logind does at a user's last logout. Returns false if
+    /// another process was faster.
+    pub(super) fn restore(&mut self) -> io::Result<bool> {
+        if self.is_removed() {
+            let Some(lock) = Lock::take(&self.path)? else { return Ok(false) };
+            *self = lock;
+        }
+        Ok(true)
+    }
+
+    pub(super) fn is_removed(&self) -> bool {
+        self.file.metadata().is_ok_and(|file| file.nlink() == 0)
+    }
+
     /// The same lock, for another process. It lasts until both are dropped.
     pub(super) fn share(&self) -> io::Result<File> {
         self.file.try_clone()
@@ -95,6 +109,10 @@ impl Lock {
 
     /// Removes the file, once the next process needs nothing from it.
     pub(super) fn remove(self) {
+        if self.is_removed() {
+            // A file at this path belongs to another process.
+            return;
+        }
         // Fails if another user owns the file. A leftover file is harmless.
         let _ = fs::remove_file(&self.path);
     }
@@ -123,7 +141,8 @@ pub(super) fn read_text(path: &Path) -> Option<String> {
 
 fn open(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    options.read(true).custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
+    // Other users may put a link or a FIFO there.
+    options.read(true).custom_flags((OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed());
     // In a sticky folder, Linux may refuse to open another user's file with `O_CREAT`.
     match options.clone().write(true).open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {}

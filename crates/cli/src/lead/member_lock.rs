@@ -90,6 +90,18 @@ impl MemberLock {
         true
     }
 
+    /// Creates removed files again. After a failure, the next call tries again.
+    pub(super) fn restore(&mut self) {
+        let Some((member, lock)) = &mut self.held else { return };
+        let _ = lock.restore();
+        if let Some(memory) = &mut self.memory
+            && memory.is_removed()
+            && matches!(memory.restore(), Ok(true))
+        {
+            let _ = memory.write_text(member);
+        }
+    }
+
     /// Removes the files after a clean exit.
     pub(super) fn remove(self) {
         self.held.map(|(_, lock)| lock).into_iter().chain(self.memory).for_each(Lock::remove);

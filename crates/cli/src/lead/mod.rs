@@ -12,10 +12,15 @@
 //! hook can be due after 65 % of the lease. If the lease was already running out without renewals, even a prompt restart
 //! of either process may come too late.
 //!
+//! # If `/dev/shm` is full or cleared
+//! The guard also reports over a [`channel`], and both processes lock removed files again. If the guard of a second
+//! `headcount lead` gets the lock in between, the first demotes the service and exits with 2.
+//!
 //! # Stopping
 //! On SIGTERM, `headcount lead` demotes the service, and exits within `--command-timeout` plus one lease. If the
 //! demotion fails, it exits with 1, and the guard keeps trying.
 
+mod channel;
 mod command;
 mod duty;
 mod guard;
@@ -46,6 +51,7 @@ use crate::failure::Failure;
 use crate::log_queue::{self, Format};
 use crate::signals::Signals;
 use crate::{input, output};
+use channel::Channel;
 use command::Commands;
 pub(crate) use guard::guard;
 pub(crate) use hook::run_command;
@@ -120,12 +126,22 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         watch.stop(time_since_boot());
     }
     let member = MemberLock::take(&agent, group, &paths, lease).await?;
-    let mut supervisor =
-        Supervisor { group, paths: &paths, member, signals, watch, stop_reason: None };
+    let channel = Channel::create(group);
+    let mut supervisor = Supervisor {
+        group,
+        paths: &paths,
+        locks,
+        member,
+        channel,
+        signals,
+        watch,
+        stop_reason: None,
+    };
     let mut order = BEGIN;
     loop {
         supervisor.watch.started(time_since_boot());
-        let (process, orders) = match start_guard(order, supervisor.stop_reason).await {
+        let started = start_guard(order, supervisor.stop_reason, &supervisor.channel).await;
+        let (process, orders) = match started {
             Ok(guard) => guard,
             Err(error) if order == BEGIN => return Err(Failure::input("watchdog", error)),
             Err(error) => {
@@ -141,7 +157,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             Some(0) if supervisor.stop_reason == Some(DUPLICATE) => return Err(already_led(group)),
             Some(0) => {
                 supervisor.member.remove();
-                locks.into_iter().for_each(Lock::remove);
+                supervisor.locks.into_iter().for_each(Lock::remove);
                 return Ok(());
             }
             // The guard has printed why.
@@ -170,7 +186,9 @@ fn already_led(group: &str) -> Failure {
 struct Supervisor<'a> {
     group: &'a str,
     paths: &'a Paths,
+    locks: Vec<Lock>,
     member: MemberLock,
+    channel: Channel,
     signals: Signals,
     watch: Watch,
     /// Why the program stops: a signal, or [`DUPLICATE`].
@@ -194,7 +212,9 @@ impl Supervisor<'_> {
                     self.stop_guard(DUPLICATE, &mut orders).await;
                 }
                 () = next_poll() => {
-                    match self.watch.look(time_since_boot(), lock::read(&self.paths.commands)) {
+                    self.restore_locks();
+                    let now = time_since_boot();
+                    match self.watch.look(now, self.channel.latest(&self.paths.commands)) {
                         Step::Wait => {}
                         Step::Kill if is_killed => {}
                         Step::Kill => {
@@ -213,6 +233,14 @@ impl Supervisor<'_> {
             }
         };
         status.map_err(|error| Failure::input("watchdog", error))
+    }
+
+    /// A lost lock is only tried again. The guards' lock decides which `headcount lead` stays, so that not both stop.
+    fn restore_locks(&mut self) {
+        for lock in &mut self.locks {
+            let _ = lock.restore();
+        }
+        self.member.restore();
     }
 
     /// Waits before another attempt to start a guard.
@@ -253,10 +281,14 @@ async fn next_poll() {
 }
 
 /// Starts a guard with the arguments of this process.
-async fn start_guard(order: &str, stop_reason: Option<&str>) -> io::Result<(Child, ChildStdin)> {
+async fn start_guard(
+    order: &str,
+    stop_reason: Option<&str>,
+    channel: &Channel,
+) -> io::Result<(Child, ChildStdin)> {
     let mut command = Command::new(program()?);
     command.arg("lead-guard").args(std::env::args_os().skip(2));
-    command.stdin(Stdio::piped()).stdout(Stdio::null());
+    command.stdin(Stdio::piped()).stdout(channel.share()?);
     // Signals to the process group of `headcount lead` must not reach the guard.
     let mut process = command.process_group(0).spawn()?;
     let mut orders = process.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;

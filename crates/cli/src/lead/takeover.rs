@@ -11,6 +11,7 @@ use headcount_lead::time_since_boot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::channel::Channel;
 use super::lock::{Lock, read};
 use super::say;
 use super::seats::Seats;
@@ -49,6 +50,7 @@ impl Progress {
 
 pub(super) struct Takeover<'a> {
     pub(super) path: &'a Path,
+    pub(super) channel: &'a Channel,
     pub(super) group: &'a str,
     pub(super) seats: &'a Seats,
     pub(super) watch: OrphanWatch,
@@ -65,7 +67,7 @@ impl Takeover<'_> {
         self,
         stop: impl Future<Output = String>,
     ) -> Result<Option<Lock>, Failure> {
-        let Takeover { path, group, seats, mut watch, least_wait } = self;
+        let Takeover { path, channel, group, seats, mut watch, least_wait } = self;
         let (mut stop, may_stop_at) = (std::pin::pin!(stop), time_since_boot() + least_wait);
         let (mut holders, mut warner, mut is_announced) =
             (HOLDERS.into_iter(), JoinSet::new(), false);
@@ -88,7 +90,7 @@ impl Takeover<'_> {
                 say(group, "waits for the watchdog of an earlier `headcount lead`");
             }
             let seen = Progress::of(path);
-            let written = seen.written;
+            let written = channel.latest(path);
             let is_running = last_seen.replace(seen).is_some_and(|last| last != seen);
             if is_running {
                 watch.note_progress();

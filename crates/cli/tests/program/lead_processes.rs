@@ -259,3 +259,66 @@ fn a_stop_does_not_wait_for_an_earlier_guard_that_runs() {
     assert!(signal("TERM", candidate.id()));
     assert_eq!(candidate.wait(), Some(0));
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn removed_lock_files_are_locked_again() {
+    let voter = Voter::start();
+    let candidate = voter.candidate();
+    let token = leads(&voter);
+    let log = voter.written("log");
+
+    let [commands, ..] = headcount_tests::lead_files(&voter.agent.http);
+    let open = std::fs::read_dir(format!("/proc/{}/fd", candidate.id())).expect("it runs");
+    let open = open.flatten().filter_map(|link| link.path().read_link().ok());
+    let mut files: std::collections::BTreeSet<_> =
+        open.filter(|it| it.starts_with("/dev/shm")).collect();
+    files.insert(commands.into());
+    for file in &files {
+        remove_file(file).expect("a file");
+    }
+
+    eventually("the files are back", || files.iter().all(|file| file.exists()));
+    assert_eq!(voter.candidate().wait(), Some(2));
+    assert_eq!((voter.written("log"), voter.token()), (log, Some(token)));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_stalled_guard_is_replaced_while_its_lock_file_cannot_be_written() {
+    let voter = Voter::start();
+    let [path, ..] = headcount_tests::lead_files(&voter.agent.http);
+    let candidate = voter.candidate_with(&["--check", "echo $HEADCOUNT_TOKEN >> checks"]);
+    let token = leads(&voter);
+    let checks = || voter.written("checks").matches(&token.to_string()).count();
+    eventually("the promotion is over", || checks() > 0);
+    let log = voter.written("log");
+
+    // A guard does not follow a link.
+    let link = format!("{path}.new");
+    std::os::unix::fs::symlink(format!("{}/missing", voter.path()), &link).expect("a link");
+    std::fs::rename(link, &path).expect("a link");
+    eventually("doctor warns", || voter.agent.get("/v1/health").to_string().contains(&path));
+
+    let stalled = guard(&candidate).expect("it has a guard");
+    assert!(signal("STOP", stalled));
+    remove_file(path).expect("a link");
+    let until = checks() + 12;
+    eventually("it is checked for three leases", || checks() >= until);
+    assert_eq!((voter.written("log"), voter.token()), (log, Some(token)));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_guard_that_loses_its_lock_demotes_the_service_and_leaves_the_new_lock_alone() {
+    let voter = Voter::start();
+    let mut candidate = voter.candidate();
+    leads(&voter);
+    let [path, ..] = headcount_tests::lead_files(&voter.agent.http);
+    let other = tempfile::NamedTempFile::new_in("/dev/shm").expect("a file");
+    other.as_file().lock().expect("it is free");
+    let _other = other.persist(&path).expect("a file");
+    eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
+    assert_eq!(candidate.wait(), Some(2));
+    remove_file(path).expect("the other lock file is still there");
+}

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Starts agents on loopback, and prints the memory and processor time that each takes while idle. Linux only."""
+"""Starts agents on loopback, and prints the memory, CPU time and wake-ups of each while idle. Linux only.
+
+A wake-up is a voluntary context switch of any thread. The target is at most one a second more than a bare node.
+"""
 
 import argparse
 import statistics
@@ -12,11 +15,14 @@ from pathlib import Path
 GOSSIP_PORT = 19000
 HTTP_PORT = 20000
 SETTLE_SECONDS = 15
+# The cluster that the example `embed` joins.
+CLUSTER = "orders"
 
 
 def start(program: str, number: int, voters: int, folder: str) -> subprocess.Popen[bytes]:
     command = [program, "agent", "--name", f"n{number}", "--seed", f"127.0.0.1:{GOSSIP_PORT}"]
     command += ["--bind", f"127.0.0.1:{GOSSIP_PORT + number}", "--http", f"127.0.0.1:{HTTP_PORT + number}"]
+    command += ["--cluster", CLUSTER]
     command += [f"--voter=n{voter}" for voter in range(voters)]
     if number < voters:
         command += ["--arbiter", f"{folder}/{number}"]
@@ -26,6 +32,25 @@ def start(program: str, number: int, voters: int, folder: str) -> subprocess.Pop
 def processor_seconds(pid: int) -> float:
     user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
     return (int(user) + int(system)) / 100
+
+
+def wake_ups(pid: int) -> int:
+    threads = Path(f"/proc/{pid}/task").glob("*/status")
+    return sum(int(status.read_text().split("\nvoluntary_ctxt_switches:")[1].split()[0]) for status in threads)
+
+
+def measure(pids: list[int], seconds: int) -> list[tuple[float, float]]:
+    """Each process's share of a core, and its wake-ups a second."""
+    before = [(pid, processor_seconds(pid), wake_ups(pid)) for pid in pids]
+    time.sleep(seconds)
+    return [((processor_seconds(pid) - cpu) / seconds, (wake_ups(pid) - woken) / seconds) for pid, cpu, woken in before]
+
+
+def report(title: str, group: list[tuple[float, float]]) -> None:
+    if group:
+        shares, rates = zip(*group, strict=True)
+        cpu = f"mean {statistics.mean(shares):.2%} of a core, at most {max(shares):.2%}"
+        print(f"{title}: {cpu}; {statistics.mean(rates):.1f} voluntary context switches a second")
 
 
 def pss_mib(pid: int) -> float:
@@ -38,27 +63,33 @@ def main() -> None:
     parser.add_argument("--agents", type=int, default=50)
     parser.add_argument("--voters", type=int, default=0, help="how many of them grant leaders")
     parser.add_argument("--seconds", type=int, default=60)
+    parser.add_argument("--bare", help="adds a bare node to compare with: target/release/examples/embed")
     args = parser.parse_args()
     if not Path(args.headcount).is_file():
         parser.error(f"{args.headcount} is missing: cargo build --release")
+    if args.bare and not Path(args.bare).is_file():
+        parser.error(f"{args.bare} is missing: cargo build --release -p headcount --example embed")
+
     print(f"measuring for {SETTLE_SECONDS + args.seconds} s", file=sys.stderr)
     with tempfile.TemporaryDirectory() as folder:
         agents = [start(args.headcount, number, args.voters, folder) for number in range(args.agents)]
+        processes = list(agents)
         try:
+            if args.bare:
+                processes.append(subprocess.Popen([args.bare, f"127.0.0.1:{GOSSIP_PORT}"], stdout=subprocess.DEVNULL))
             time.sleep(SETTLE_SECONDS)
-            if any(agent.poll() is not None for agent in agents):
-                sys.exit(f"an agent did not start: free the ports from {GOSSIP_PORT} and {HTTP_PORT}, use 3 or 5 voters")
-            before = [processor_seconds(agent.pid) for agent in agents]
-            time.sleep(args.seconds)
-            shares = [(processor_seconds(agent.pid) - then) / args.seconds for agent, then in zip(agents, before)]
+            if any(process.poll() is not None for process in processes):
+                sys.exit(f"a node did not start: free the ports from {GOSSIP_PORT} and {HTTP_PORT}, use 3 or 5 voters")
+
+            usage = measure([process.pid for process in processes], args.seconds)
             print(f"memory (PSS): mean {statistics.mean(pss_mib(agent.pid) for agent in agents):.2f} MiB")
-            for title, group in (("voters", shares[: args.voters]), ("others", shares[args.voters :])):
-                if group:
-                    print(f"{title}: mean {statistics.mean(group):.2%} of a core, at most {max(group):.2%}")
+            report("voters", usage[: args.voters])
+            report("others", usage[args.voters : args.agents])
+            report("bare node", usage[args.agents :])
         finally:
-            for agent in agents:
-                agent.kill()
-                agent.wait()
+            for process in processes:
+                process.kill()
+                process.wait()
 
 
 if __name__ == "__main__":

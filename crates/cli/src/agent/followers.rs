@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use crate::agent::groups;
 use crate::agent::warnings;
+use crate::api::groups::FINDINGS_PREFIX;
 use crate::api::leaders::LeaderView;
 
 /// A leader has no followers just after its election, so that is reported only if two polls in a row find it.
@@ -21,6 +22,9 @@ const NO_LEADER_POLLS: u32 = 2;
 
 /// After this many polls without a leader, the failover is stuck, and the remedy may be to accept data loss.
 const STUCK_POLLS: u32 = 5;
+
+/// The keys in which voters publish the status of groups.
+const LEDGER_PREFIX: &str = "ledger/";
 
 /// Reports the problems of groups and the warnings of their hooks, until the node stops.
 pub(crate) async fn watch_groups(node: Node) {
@@ -49,6 +53,21 @@ pub(crate) async fn watch_groups(node: Node) {
             reporters.insert(name, (polls.saturating_add(1), reporter));
         }
         before.values().for_each(|(_, reporter)| reporter.set(None));
+
+        if reporters.is_empty() {
+            wait_for_group(&node).await;
+        }
+    }
+}
+
+/// Sleeps while no group has a status or findings, and so none can have a problem. Ends when the node stops.
+async fn wait_for_group(node: &Node) {
+    // A new watch begins with the existing keys.
+    let mut statuses = node.store().watch(LEDGER_PREFIX);
+    let mut findings = node.store().watch(FINDINGS_PREFIX);
+    tokio::select! {
+        _ = statuses.next() => {}
+        _ = findings.next() => {}
     }
 }
 

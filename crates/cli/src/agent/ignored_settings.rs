@@ -12,9 +12,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use headcount::config::{Detector, Parameters};
 use headcount::{Node, Problem, ProblemKind};
 use humantime::format_duration;
-use tokio::time::timeout;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Compares the settings whenever the node has adopted others, which a node without seeds does after it is ready. The
 /// warning ends when an operator changes the cluster's settings, because they are then chosen on purpose.
@@ -24,12 +21,17 @@ pub(super) async fn watch(
     period: Option<Duration>,
     detector: Option<Detector>,
 ) {
-    let is_running = async || timeout(POLL_INTERVAL, node.stopped()).await.is_err();
-    while !node.condition().ready && is_running().await {}
+    if node.ready().await.is_err() {
+        return;
+    }
+
+    let mut events = node.events();
     let ready_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
     let (mut adopted, reporter) = (node.parameters(), node.problem_reporter());
     reporter.set(problem(adopted, detection_time, period, detector));
-    while is_running().await {
+
+    // Any event will do, because a gap may hide the change of the settings.
+    while events.next().await.is_some() {
         let (current, set_at_ms) = node.parameters_with_change();
         if current == adopted {
             continue;

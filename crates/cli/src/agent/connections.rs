@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::body::HttpBody;
 use axum::extract::Request;
 use axum::extract::connect_info::{ConnectInfo, Connected};
+use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::Response;
 use axum::serve::{IncomingStream, Listener};
@@ -136,7 +137,9 @@ pub(crate) async fn track_requests(
     activity.lock().phase = Phase::Answering;
     let response = next.run(request).await;
     let has_length = response.body().size_hint().exact().is_some();
-    activity.lock().phase = if has_length { Phase::Idle } else { Phase::Streaming };
+    // A long list has no length either, but it ends, and leaves its connection idle.
+    let is_json = response.headers().get(CONTENT_TYPE).is_some_and(|it| it == "application/json");
+    activity.lock().phase = if has_length || is_json { Phase::Idle } else { Phase::Streaming };
     response
 }
 

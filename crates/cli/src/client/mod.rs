@@ -16,7 +16,7 @@ use std::time::Duration;
 use headcount::store::Store;
 use headcount::text::shell_word;
 use headcount::view::RemoteDocument;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, ETAG, HOST};
@@ -35,6 +35,9 @@ use crate::output;
 
 /// Deadline for an answer, in addition to any time that the agent itself waits for the cluster.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Deadline for the body of a list of the store, which the agent encodes while it sends.
+const LIST_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Maximum size of an answer. A view of 100,000 members takes about 30 MB.
 const ANSWER_BYTES: usize = 256 << 20;
@@ -233,12 +236,20 @@ impl Agent {
         let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(body));
         let request = request.map_err(|error| Failure::input(path, error))?;
         let (address, response) = self.open(request, deadline).await?;
+        let deadline = if self.reads_store { LIST_DEADLINE } else { deadline };
         let body = timeout(deadline, Limited::new(response.into_body(), ANSWER_BYTES).collect());
         let problem = match body.await {
             Ok(Ok(body)) => match serde_json::from_slice(&body.to_bytes()) {
                 Ok(value) => return Ok(value),
                 Err(error) => format!("the server there is not a headcount agent: {error}"),
             },
+            Ok(Err(error)) if self.reads_store && error.is::<LengthLimitError>() => {
+                let text = format!(
+                    "the list exceeds {} MiB; narrow the request with a longer key prefix",
+                    ANSWER_BYTES >> 20
+                );
+                return Err(Failure::NoAnswer(text).into());
+            }
             Ok(Err(error)) => format!("the answer broke off: {error}"),
             Err(_) => return Err(too_late(&address, deadline)),
         };

@@ -22,6 +22,7 @@ mod group_admin;
 mod help;
 mod inspect;
 mod intact;
+mod large_answers;
 mod lead;
 #[cfg(feature = "system-tests")]
 mod lead_commands;

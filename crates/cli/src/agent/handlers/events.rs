@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use axum::response::sse;
 use headcount::view::{MemberView, View};
 use headcount::{Event, Events, Node};
 use headcount_lead::{Leader, LeaderChanges};
@@ -20,7 +19,8 @@ use tokio::sync::watch;
 
 use super::App;
 use super::error::Refusal;
-use super::feed::{CHANGES_KEPT, Changes, Source, unix_ms};
+use super::feed::{CHANGES_KEPT, Changes, EventId, Source, unix_ms};
+use super::pieces::Pieces;
 use super::read::{RecentQuery, failed_within};
 use crate::api::leaders::LeaderView;
 
@@ -72,16 +72,16 @@ impl Source for NodeEvents {
         tokio::spawn(record(self.node.clone(), self.node.events(), changes));
     }
 
-    fn snapshot(&self, event: sse::Event, missed: u64) -> sse::Event {
+    fn snapshot(&self, event: EventId, missed: u64) -> Pieces {
         let view = View::recent(&self.node, self.failed_within);
         let text =
             serde_json::to_string(&Snapshot { at_ms: unix_ms(), event: "snapshot", missed, view });
         // Fails only for a map whose keys are no strings, and there is none.
-        event.event("snapshot").data(text.unwrap_or_default())
+        event.with_json(Some("snapshot"), &text.unwrap_or_default())
     }
 
-    fn change(&self, event: sse::Event, Change { name, json }: &Change) -> Option<sse::Event> {
-        Some(event.event(name).data(&**json))
+    fn change(&self, event: EventId, Change { name, json }: &Change) -> Option<Pieces> {
+        Some(event.with_json(Some(name), json))
     }
 }
 

@@ -1,17 +1,20 @@
 //! Streams of server-sent events that clients can resume.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Once;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::http::HeaderMap;
-use axum::response::sse::{self, KeepAlive, Sse};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::time::timeout;
 
 use super::App;
 use super::error::Refusal;
+use super::pieces::{self, Pieces};
 
 /// Number of changes from which a reader can resume. A slower reader gets a snapshot instead.
 pub(super) const CHANGES_KEPT: usize = 1_024;
@@ -38,6 +41,26 @@ pub(super) struct Changes<C> {
     kept: VecDeque<C>,
 }
 
+/// Encodes the event with this id. axum's events cannot be sent in pieces.
+pub(super) struct EventId(String);
+
+impl EventId {
+    /// `json` must be one line.
+    pub(super) fn with_json(self, name: Option<&str>, json: &str) -> Pieces {
+        let name = name.map(|name| format!("event: {name}\n")).unwrap_or_default();
+        pieces::whole(format!("id: {}\n{name}data: {json}\n\n", self.0))
+    }
+
+    /// The data is a JSON object that begins with `start`, and whose last field is the array of `items`.
+    pub(super) fn with_array<T: Serialize>(
+        self,
+        start: &str,
+        items: impl Iterator<Item = T> + Send + 'static,
+    ) -> Pieces {
+        pieces::array(&format!("id: {}\ndata: {start}", self.0), items, "}\n\n")
+    }
+}
+
 /// What a reader follows.
 pub(super) trait Source: Send + 'static {
     type Change: Send + Sync + 'static;
@@ -45,11 +68,11 @@ pub(super) trait Source: Send + 'static {
     /// Starts to record changes. Once `changes` is closed, nobody can read them any more.
     fn record(&self, changes: watch::Sender<Changes<Self::Change>>);
 
-    /// Adds the present state to an event. It replaces this number of changes that the reader missed.
-    fn snapshot(&self, event: sse::Event, missed: u64) -> sse::Event;
+    /// The present state as an event. It replaces this number of changes that the reader missed.
+    fn snapshot(&self, event: EventId, missed: u64) -> Pieces;
 
-    /// Adds a change to an event. `None` if the reader did not ask for it.
-    fn change(&self, event: sse::Event, change: &Self::Change) -> Option<sse::Event>;
+    /// A change as an event. `None` if the reader did not ask for it.
+    fn change(&self, event: EventId, change: &Self::Change) -> Option<Pieces>;
 }
 
 impl<C> Default for Feed<C> {
@@ -80,12 +103,14 @@ impl<C: Send + Sync + 'static> Feed<C> {
             stop: app.stop.subscribe(),
             _permit: permit,
         };
-        let events = futures_util::stream::unfold(reader, |mut reader| async {
-            let event = reader.next().await?;
-            Some((Ok::<_, Infallible>(event), reader))
+
+        let events = stream::unfold(reader, |mut reader| async {
+            let comment = |_| Some(pieces::whole(":\n\n".to_owned()));
+            let event = timeout(KEEP_ALIVE, reader.next()).await.unwrap_or_else(comment)?;
+            Some((stream::iter(event), reader))
         });
-        let events = Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE));
-        Ok((UNBUFFERED, events).into_response())
+        let headers = [(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-cache")];
+        Ok((headers, UNBUFFERED, pieces::body(events.flatten())).into_response())
     }
 }
 
@@ -130,9 +155,8 @@ impl<C> Changes<C> {
         format!("{}-{number}", self.since_ms)
     }
 
-    /// An event with an id and no data yet.
-    fn event(&self, number: u64) -> sse::Event {
-        sse::Event::default().id(self.id(number))
+    fn event(&self, number: u64) -> EventId {
+        EventId(self.id(number))
     }
 }
 
@@ -148,8 +172,8 @@ struct Reader<S: Source> {
 }
 
 impl<S: Source> Reader<S> {
-    /// The next event; `None` once the agent stops.
-    async fn next(&mut self) -> Option<sse::Event> {
+    /// The next event; `None` once the agent stops. Cancel safe.
+    async fn next(&mut self) -> Option<Pieces> {
         loop {
             if let Some(event) = self.ready() {
                 return Some(event);
@@ -161,7 +185,7 @@ impl<S: Source> Reader<S> {
         }
     }
 
-    fn ready(&mut self) -> Option<sse::Event> {
+    fn ready(&mut self) -> Option<Pieces> {
         let changes = self.changes.borrow_and_update();
         if let Some(next) = self.next.filter(|next| *next < changes.first) {
             self.missed = changes.first - next;

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use headcount::store::SharedMap;
 use serde::Deserialize;
 use utoipa::IntoParams;
 use utoipa_axum::routes;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::App;
 use super::change::parse;
 use super::document::Routes;
 use super::error::Refusal;
 use super::state::{answer, check};
 use super::state_changes::{Origin, StateChanges};
+use super::{App, pieces};
 use crate::api::error::Code;
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
 use crate::input;
@@ -88,14 +88,14 @@ pub(super) fn routes() -> Routes<Arc<App>> {
 
 /// The shared maps that have entries
 #[utoipa::path(get, path = "/v1/maps", responses((status = 200, body = Vec<MapSummary>)))]
-async fn maps(State(app): State<Arc<App>>) -> Json<Vec<MapSummary>> {
-    app.first_sync().await;
-    let maps = app.node.store().maps().into_iter().map(|map| MapSummary {
+async fn maps(State(app): State<Arc<App>>) -> Response {
+    let summary = |map: SharedMap| MapSummary {
         map: map.name().to_owned(),
         lifetime_s: map.lifetime().map(|lifetime| lifetime.as_secs()),
         entries: map.entries().len(),
-    });
-    Json(maps.collect())
+    };
+    let summaries = || app.node.store().maps().into_iter().map(summary).collect::<Vec<_>>();
+    pieces::list(app.store_snapshot(summaries).await.into_iter())
 }
 
 /// The entries of a shared map, which any member writes
@@ -109,11 +109,12 @@ async fn entries(
     State(app): State<Arc<App>>,
     Path(map): Path<String>,
     Query(ListQuery { lifetime, prefix }): Query<ListQuery>,
-) -> Result<Json<Vec<KeyValue>>, Refusal> {
+) -> Result<Response, Refusal> {
     let map = app.node.store().map(map, parse_lifetime(lifetime)?);
-    app.first_sync().await;
-    let entries = map.entries().into_iter().filter(|(key, _)| key.starts_with(&prefix));
-    Ok(Json(entries.map(|(key, value)| KeyValue::new(None, &key, &value)).collect()))
+    let mut entries = app.store_snapshot(|| map.entries()).await;
+    entries.retain(|(key, _)| key.starts_with(&prefix));
+    entries.shrink_to_fit();
+    Ok(pieces::list(entries.into_iter().map(|(key, value)| KeyValue::new(None, &key, &value))))
 }
 
 /// The value of an entry of a shared map, as it was written

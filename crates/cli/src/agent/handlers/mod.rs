@@ -12,6 +12,7 @@ mod leaders;
 pub(crate) mod links;
 mod maps;
 pub(crate) mod messaging;
+mod pieces;
 mod read;
 mod state;
 mod state_changes;
@@ -25,7 +26,7 @@ use axum::middleware::{from_fn, map_response, map_response_with_state};
 use headcount::Node;
 use headcount::view::View;
 use headcount_lead::Contest;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 use utoipa_axum::routes;
 
 use crate::agent::arbiter::AgentArbiter;
@@ -60,6 +61,7 @@ pub(crate) struct App {
     state_changes: state_changes::StateChanges,
     map_changes: maps::MapChanges,
     store_waiters: doubt::StoreWaiters,
+    copying_store: Mutex<()>,
     links: links::Links,
     messaging: messaging::Messaging,
 }
@@ -85,9 +87,18 @@ impl App {
             state_changes: state_changes::StateChanges::default(),
             map_changes: maps::MapChanges::default(),
             store_waiters: doubt::StoreWaiters::default(),
+            copying_store: Mutex::default(),
             links: links::Links::default(),
             messaging: messaging::Messaging::default(),
         }
+    }
+
+    /// Takes a snapshot of the store for a list. That locks the store, so requests take turns with the protocol.
+    async fn store_snapshot<T>(&self, take: impl FnOnce() -> T) -> T {
+        self.first_sync().await;
+        let _turn = self.copying_store.lock().await;
+        pieces::yield_to_protocol().await;
+        take()
     }
 
     /// The graceful leave, after a signal and after a request. Returns the number of peers that acknowledged it.

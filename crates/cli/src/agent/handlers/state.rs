@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::IntoResponse;
-use axum::{Extension, Json};
+use axum::response::{IntoResponse, Response};
 use headcount::store::{Batch, Error, KeyRevision, Limits};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -17,7 +17,7 @@ use super::change::parse;
 use super::document::Routes;
 use super::error::Refusal;
 use super::messaging::{ViaSocket, socket_only};
-use super::{App, maps};
+use super::{App, maps, pieces};
 use crate::api::error::Code;
 use crate::api::state::KeyValue;
 use crate::input;
@@ -71,10 +71,9 @@ pub(super) fn routes(app: &Arc<App>) -> Routes {
 async fn list(
     State(app): State<Arc<App>>,
     Query(PrefixQuery { prefix }): Query<PrefixQuery>,
-) -> Json<Vec<KeyValue>> {
-    app.first_sync().await;
-    let all = app.node.store().prefix(&prefix).into_iter();
-    Json(all.map(|(member, key, value)| KeyValue::new(Some(&member), &key, &value)).collect())
+) -> Response {
+    let all = app.store_snapshot(|| app.node.store().prefix(&prefix)).await.into_iter();
+    pieces::list(all.map(|(member, key, value)| KeyValue::new(Some(&member), &key, &value)))
 }
 
 /// The value of a key, as it was written

@@ -7,7 +7,6 @@ use axum::body::Bytes;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use axum::response::sse;
 use futures_util::FutureExt;
 use headcount::Name;
 use headcount::store::{self, Change, EntryChange, Key, SharedMap, Store};
@@ -15,7 +14,8 @@ use tokio::sync::watch;
 
 use super::App;
 use super::error::Refusal;
-use super::feed::{Changes, Feed, Source};
+use super::feed::{Changes, EventId, Feed, Source};
+use super::pieces::Pieces;
 use super::state::PrefixQuery;
 use crate::api::state::{KeyChange, KeyValue};
 
@@ -86,17 +86,21 @@ impl Source for FollowedKeys {
         }
     }
 
-    fn snapshot(&self, event: sse::Event, _: u64) -> sse::Event {
-        let keys = lock(&self.keys)
+    fn snapshot(&self, event: EventId, _: u64) -> Pieces {
+        let keys: Vec<(KeyId, Bytes)> = lock(&self.keys)
             .iter()
             .filter(|((_, key), _)| key.starts_with(&self.prefix))
-            .map(|((member, key), value)| KeyValue::new(member.as_ref(), key, value))
+            .map(|(id, value)| (id.clone(), value.clone()))
             .collect();
-        fill(event, &KeyChange::Snapshot { keys })
+        let keys = keys
+            .into_iter()
+            .map(|((member, key), value)| KeyValue::new(member.as_ref(), &key, &value));
+        // The encoding of `KeyChange::Snapshot`.
+        event.with_array(r#"{"event":"snapshot","keys":"#, keys)
     }
 
     /// Sends the current value. If that is newer than the change, another change follows.
-    fn change(&self, event: sse::Event, changed: &KeyId) -> Option<sse::Event> {
+    fn change(&self, event: EventId, changed: &KeyId) -> Option<Pieces> {
         let (member, key) = changed;
         key.starts_with(&self.prefix).then(|| {
             let change = match lock(&self.keys).get(changed) {
@@ -171,7 +175,7 @@ fn put(keys: &mut Keys, key: KeyId, value: Option<Bytes>) -> KeyId {
     key
 }
 
-fn fill(event: sse::Event, change: &KeyChange) -> sse::Event {
+fn fill(event: EventId, change: &KeyChange) -> Pieces {
     // Text is always valid JSON.
-    event.json_data(change).unwrap_or_default()
+    event.with_json(None, &serde_json::to_string(change).unwrap_or_default())
 }

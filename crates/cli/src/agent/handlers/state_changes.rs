@@ -1,6 +1,7 @@
 //! `GET /v1/state-changes`: how the keys of members change, as server-sent events. Shared maps use the same code.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
@@ -42,7 +43,7 @@ pub(super) async fn state_changes(
 #[derive(Default)]
 pub(super) struct StateChanges {
     feed: Feed<KeyId>,
-    keys: Arc<Mutex<Keys>>,
+    keys: SharedKeys,
 }
 
 /// Where the keys come from.
@@ -56,6 +57,9 @@ type KeyId = (Option<Name>, Key);
 
 /// All keys after the recorded changes. The store may be ahead of these.
 type Keys = BTreeMap<KeyId, Bytes>;
+
+/// Snapshots share the inner `Arc`. A change copies the keys only while a snapshot is being sent.
+type SharedKeys = Arc<Mutex<Arc<Keys>>>;
 
 impl StateChanges {
     /// Follows the keys with this prefix. The origin must always be the same.
@@ -72,7 +76,7 @@ impl StateChanges {
 
 struct FollowedKeys {
     origin: Origin,
-    keys: Arc<Mutex<Keys>>,
+    keys: SharedKeys,
     prefix: String,
 }
 
@@ -87,14 +91,17 @@ impl Source for FollowedKeys {
     }
 
     fn snapshot(&self, event: EventId, _: u64) -> Pieces {
-        let keys: Vec<(KeyId, Bytes)> = lock(&self.keys)
-            .iter()
-            .filter(|((_, key), _)| key.starts_with(&self.prefix))
-            .map(|(id, value)| (id.clone(), value.clone()))
-            .collect();
-        let keys = keys
-            .into_iter()
-            .map(|((member, key), value)| KeyValue::new(member.as_ref(), &key, &value));
+        let snapshot = Arc::clone(&lock(&self.keys));
+        let prefix = self.prefix.clone();
+        let mut after: Bound<KeyId> = Bound::Unbounded;
+        let keys = std::iter::from_fn(move || {
+            let mut rest = snapshot.range((after.as_ref(), Bound::Unbounded));
+            let (id @ (member, key), value) =
+                rest.find(|((_, key), _)| key.starts_with(&prefix))?;
+            after = Bound::Excluded(id.clone());
+            Some(KeyValue::new(member.as_ref(), key, value))
+        });
+
         // The encoding of `KeyChange::Snapshot`.
         event.with_array(r#"{"event":"snapshot","keys":"#, keys)
     }
@@ -119,17 +126,17 @@ impl Source for FollowedKeys {
 fn record<C: Send + 'static>(
     mut changes: store::Changes<C>,
     apply: fn(&mut Keys, C) -> Vec<KeyId>,
-    keys: Arc<Mutex<Keys>>,
+    keys: SharedKeys,
     recorded: watch::Sender<Changes<KeyId>>,
 ) {
     // The initial keys are not recorded as changes, because each reader gets them in its snapshot.
     while let Some(change) = changes.next().now_or_never().flatten() {
-        apply(&mut lock(&keys), change);
+        apply(Arc::make_mut(&mut lock(&keys)), change);
     }
     let readers = recorded.clone();
     let recording = async move {
         while let Some(change) = changes.next().await {
-            let changed = apply(&mut lock(&keys), change);
+            let changed = apply(Arc::make_mut(&mut lock(&keys)), change);
             recorded.send_modify(|recorded| {
                 changed.into_iter().for_each(|key| recorded.push(key));
             });
@@ -143,7 +150,7 @@ fn record<C: Send + 'static>(
     });
 }
 
-fn lock(keys: &Mutex<Keys>) -> MutexGuard<'_, Keys> {
+fn lock(keys: &SharedKeys) -> MutexGuard<'_, Arc<Keys>> {
     keys.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -8,8 +8,8 @@ use headcount::{Node, Problem, ProblemKind};
 
 use crate::api::groups::{FINDINGS_PREFIX, Findings, WARNINGS_PER_HOOK, printable};
 
-/// `--check` and `--position` can warn, and `headcount lead` has two warnings of its own.
-const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 2;
+/// `--check` and `--position` can warn, and `headcount lead` has three warnings of its own.
+const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 3;
 
 /// Findings outlast the last report by this time and one lease. Reports come every second.
 const LIFETIME: Duration = Duration::from_secs(5);

@@ -49,23 +49,27 @@ impl Clock {
 /// How long this host was suspended since it booted. Never falls.
 fn suspended() -> Duration {
     static KNOWN: Total = Total(AtomicU64::new(0));
-    KNOWN.update(clock_difference())
+    // The coarse clock is cheaper, and only ever behind. So it can rule out a suspension.
+    KNOWN
+        .if_current(clock_difference(true))
+        .unwrap_or_else(|| KNOWN.update(clock_difference(false)))
 }
 
 /// The time by which the boot clock, which includes suspensions, is ahead of the monotonic clock.
 #[cfg(target_os = "linux")]
-fn clock_difference() -> Duration {
+fn clock_difference(is_coarse: bool) -> Duration {
     use rustix::time::{ClockId, clock_gettime};
 
+    let monotonic = if is_coarse { ClockId::MonotonicCoarse } else { ClockId::Monotonic };
     // A pause between the two readings makes the difference smaller, never larger.
-    let [boot, monotonic] = [ClockId::Boottime, ClockId::Monotonic].map(clock_gettime);
+    let [boot, monotonic] = [ClockId::Boottime, monotonic].map(clock_gettime);
     let read = |time| Duration::try_from(time).unwrap_or_default();
     read(boot).saturating_sub(read(monotonic))
 }
 
 /// On other systems the monotonic clock is all there is.
 #[cfg(not(target_os = "linux"))]
-fn clock_difference() -> Duration {
+fn clock_difference(_is_coarse: bool) -> Duration {
     Duration::ZERO
 }
 
@@ -75,6 +79,12 @@ struct Total(AtomicU64);
 
 impl Total {
     const NOISE_US: u64 = 1_000_000;
+
+    /// The total, unless this reading would change it.
+    fn if_current(&self, read: Duration) -> Option<Duration> {
+        let known = Duration::from_micros(self.0.load(Ordering::Relaxed));
+        (read <= known + Duration::from_micros(Total::NOISE_US)).then_some(known)
+    }
 
     fn update(&self, read: Duration) -> Duration {
         let read = u64::try_from(read.as_micros()).unwrap_or(u64::MAX);
@@ -195,5 +205,9 @@ mod tests {
         let total = Total(AtomicU64::new(0));
         let read = [5, 0, 60_000, 60_900, 59_999, 62_000].map(|read| total.update(ms(read)));
         assert_eq!(read, [0, 0, 60_000, 60_000, 60_000, 62_000].map(ms));
+        assert_eq!(
+            [63_000, 63_001].map(|read| total.if_current(ms(read))),
+            [Some(ms(62_000)), None]
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Random requests from an agent's OpenAPI document: valid ones, and all kinds of invalid ones.
+//! An agent's OpenAPI document, as a validator, a fuzzer and a client generator read it.
 
 use std::io::ErrorKind;
 use std::process::Command;
@@ -30,12 +30,55 @@ fn random_requests_get_documented_answers_and_never_an_internal_error() {
     schemathesis.args(["--seed", "1", "--max-examples", "50", "--generation-database", "none"]);
     // It keeps notes in its working directory.
     let notes = tempfile::tempdir().expect("a directory");
-    let output = match schemathesis.current_dir(notes.path()).output() {
+    run(schemathesis.current_dir(notes.path()));
+}
+
+#[test]
+fn the_document_is_valid() {
+    let document = Agent::join("a", &[]).get("/v1/openapi.json");
+    let response = &document["paths"]["/v1/members"]["get"]["responses"]["200"];
+    assert!(response["headers"]["Headcount-Doubt"].is_object(), "{response}");
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("openapi.json");
+    std::fs::write(&file, document.to_string()).expect("written");
+    run(Command::new("openapi-spec-validator").arg(file));
+}
+
+#[cfg(feature = "release-tests")]
+#[test]
+fn a_generated_client_lists_the_members() {
+    const SCRIPT: &str = "
+import sys
+from generated import Client
+from generated.api.default import members
+found = members.sync(client=Client(sys.argv[1], httpx_args={'trust_env': False}))
+assert [member.name for member in found] == ['a'], found
+";
+    let a = Agent::join("a", &[]);
+    let directory = tempfile::tempdir().expect("a directory");
+    let document = a.get("/v1/openapi.json").to_string();
+    std::fs::write(directory.path().join("openapi.json"), document).expect("written");
+
+    let mut generator = Command::new("openapi-python-client");
+    generator.args(["generate", "--path=openapi.json", "--meta=none", "--output-path=generated"]);
+    if run(generator.current_dir(directory.path())) {
+        let url = format!("http://{}", a.http);
+        run(Command::new("python3").args(["-c", SCRIPT, &url]).current_dir(directory.path()));
+    }
+}
+
+/// Runs a Python tool, which must succeed. Returns false if it is not installed.
+fn run(command: &mut Command) -> bool {
+    let output = match command.output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            return skip("schemathesis (pip install schemathesis)");
+            let tool = command.get_program().to_string_lossy();
+            skip(format!("{tool} (pip install {tool})"));
+            return false;
         }
         output => output.expect("it runs"),
     };
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{text}");
+    let text = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&text));
+    true
 }

@@ -90,18 +90,35 @@ fn answer(document: &Value) -> impl IntoResponse + use<> {
     ([(CONTENT_TYPE, JSON)], document.to_string())
 }
 
-/// The document, with the error answer that all operations have in common, and the list of all operations.
+/// The document, with what all operations have in common, and the list of all operations.
 fn complete(document: &OpenApi) -> (Value, Value) {
     let mut document = json!(document);
+    document["components"]["headers"]["Doubt"] = json!({
+        "description": "Present if the answer may be incomplete: `excluded`, `joining` or `alone` if the agent may \
+                        not know its cluster, and `synchronizing` if the store lacks the data of its peers",
+        "schema": {"type": "string"},
+    });
+
     let schema = json!({"$ref": "#/components/schemas/ErrorAnswer"});
     let error = json!({"description": "An error", "content": {JSON: {"schema": schema}}});
     let mut index = Vec::new();
     for (path, methods) in document["paths"].as_object_mut().into_iter().flatten() {
         for (method, operation) in methods.as_object_mut().into_iter().flatten() {
             operation["responses"]["default"] = error.clone();
+            for (_, response) in operation["responses"].as_object_mut().into_iter().flatten() {
+                complete_response(response);
+            }
             let (method, summary) = (method.to_uppercase(), &operation["summary"]);
             index.push(json!({"method": method, "path": path, "summary": summary}));
         }
     }
     (document, json!({"paths": index}))
+}
+
+fn complete_response(response: &mut Value) {
+    // OpenAPI requires a description, even where the operation's summary says it all.
+    if response.get("description").is_none() {
+        response["description"] = json!("Success");
+    }
+    response["headers"]["Headcount-Doubt"] = json!({"$ref": "#/components/headers/Doubt"});
 }

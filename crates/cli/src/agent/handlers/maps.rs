@@ -121,6 +121,7 @@ async fn entries(
 #[utoipa::path(
     get,
     path = "/v1/maps/{map}/{key}",
+    operation_id = "get_entry",
     params(
         ("map" = String, Path, description = "The map, percent-encoded"),
         ("key" = String, Path, description = "The key, percent-encoded"),
@@ -184,6 +185,7 @@ async fn put(
 #[utoipa::path(
     delete,
     path = "/v1/maps/{map}/{key}",
+    operation_id = "delete_entry",
     params(
         ("map" = String, Path, description = "The map, percent-encoded"),
         ("key" = String, Path, description = "The key, percent-encoded"),

@@ -65,6 +65,7 @@ pub(super) fn routes(app: &Arc<App>) -> Routes {
 #[utoipa::path(
     get,
     path = "/v1/state",
+    operation_id = "list_state",
     params(PrefixQuery),
     responses((status = 200, body = Vec<KeyValue>))
 )]
@@ -80,6 +81,7 @@ async fn list(
 #[utoipa::path(
     get,
     path = "/v1/state/{key}",
+    operation_id = "get_state",
     params(("key" = String, Path, description = "The key, percent-encoded"), MemberQuery),
     responses((
         status = 200,
@@ -148,6 +150,7 @@ async fn set(
 #[utoipa::path(
     delete,
     path = "/v1/state/{key}",
+    operation_id = "delete_state",
     params(
         ("key" = String, Path, description = "The key, percent-encoded"),
         ("If-Match" = Option<String>, Header, description = "Deletes only if the key has this ETag")

@@ -87,7 +87,12 @@ pub(crate) fn routes(sessions: Sessions) -> Routes {
 }
 
 /// The sessions of this agent, sorted by id
-#[utoipa::path(get, path = "/v1/sessions", responses((status = 200, body = Vec<SessionView>)))]
+#[utoipa::path(
+    get,
+    path = "/v1/sessions",
+    operation_id = "list_sessions",
+    responses((status = 200, body = Vec<SessionView>))
+)]
 async fn list(State(sessions): State<Sessions>) -> Json<Vec<SessionView>> {
     Json(sessions.list().await.into_iter().map(SessionView::from).collect())
 }
@@ -131,6 +136,7 @@ async fn renew(
 #[utoipa::path(
     delete,
     path = "/v1/sessions/{id}",
+    operation_id = "delete_session",
     params(("id" = String, Path, description = "Name of the session's member")),
     responses((status = 200, body = LeaveAnswer))
 )]

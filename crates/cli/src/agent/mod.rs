@@ -94,6 +94,10 @@ async fn serve(
     AgentArbiter::check(opened.name.as_str(), opened.address, &options).await?;
     let node = opened.launch();
     log::set_node(&node);
+    if let Some(warning) = &configuration.log_warning {
+        // Not a `Problem`: the variable may be meant for another program.
+        tracing::event!(parent: log::node(), tracing::Level::WARN, "{warning}");
+    }
     let serving = ServingControl::start(&node, startup);
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
     variables.set(unknown_variables(&configuration));

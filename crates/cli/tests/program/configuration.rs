@@ -73,6 +73,15 @@ fn the_help_explains_variables() {
 }
 
 #[test]
+fn an_unreadable_rust_log_is_only_a_warning() {
+    for value in ["loud", "info,[http request]=debug"] {
+        let agent = Agent::start_with_variables(&[("RUST_LOG", value)], "a", &[]);
+        eventually("the warning", || agent.log().contains("RUST_LOG is ignored"));
+        assert_eq!(agent.members().len(), 1);
+    }
+}
+
+#[test]
 fn sighup_reads_the_file_again() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("agent.toml");

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::error::Error as _;
 
 use clap::{ArgAction, Args as _, Command, FromArgMatches as _};
+use tracing_subscriber::filter::Targets;
 
 use headcount::text;
 
@@ -31,7 +32,24 @@ pub(super) fn variables() -> Variables {
         .collect()
 }
 
-/// Takes the options out of `variables`. What remains is unknown.
+/// Takes `RUST_LOG` out of `variables`, and uses it unless `level` is set.
+///
+/// Returns a warning if the value is unreadable. That is no error, because it may be meant for another program.
+pub(super) fn inherit_log_level(
+    variables: &mut Variables,
+    level: &mut Option<Targets>,
+) -> Option<String> {
+    let text = variables.remove(LOG_VARIABLE).filter(|_| level.is_none())?;
+    match log::filter(&text) {
+        Ok(filter) => {
+            *level = Some(filter);
+            None
+        }
+        Err(problem) => Some(format!("{LOG_VARIABLE} is ignored: its value {problem}")),
+    }
+}
+
+/// Takes the options out of `variables`. What remains is unknown, except `RUST_LOG`.
 ///
 /// # Errors
 /// A value is invalid. The error names the variable.
@@ -78,18 +96,13 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
     })?;
     args.options.ticket = variables.remove(TICKET_VARIABLE);
     args.options.keys = variables.remove(KEYS_VARIABLE);
-    if let Some(text) = variables.remove(LOG_VARIABLE)
-        && args.options.log_level.is_none()
-    {
-        let filter = log::filter(&text);
-        let problem = |problem| Failure::input(LOG_VARIABLE, format!("{text:?} {problem}"));
-        args.options.log_level = Some(filter.map_err(problem)?);
-    }
     variables.remove(AGENT_VARIABLE);
     // Kubernetes describes a service called headcount to all containers with HEADCOUNT_SERVICE_HOST,
     // HEADCOUNT_PORT=tcp://10.0.0.1:7946, HEADCOUNT_PORT_7946_TCP_ADDR and others.
     variables.retain(|name, value| {
-        !name.contains("_SERVICE_") && !name.contains("_PORT_") && !value.contains("://")
+        let is_service =
+            name.contains("_SERVICE_") || name.contains("_PORT_") || value.contains("://");
+        name == LOG_VARIABLE || !is_service
     });
     Ok(args)
 }
@@ -149,7 +162,6 @@ mod tests {
             ("HEADCOUNT_PLAIN", "maybe", "true or false"),
             ("HEADCOUNT_LOG_LEVEL", "loud", "info"),
             ("HEADCOUNT_LOG_FORMAT", "xml", "text or json"),
-            ("RUST_LOG", "loud", "info"),
         ] {
             let refused = read(&mut variables([(name, value)])).err().expect(name);
             let text = refused.message().expect("a message");

@@ -37,6 +37,8 @@ pub(crate) struct Configuration {
     file: Table,
     /// A probable mistake in the file, as it was last read.
     pub(crate) warning: Option<String>,
+    /// Why `RUST_LOG` is ignored.
+    pub(crate) log_warning: Option<String>,
     /// Names of environment variables that have the prefix of options, but match no option.
     pub(crate) unknown: Vec<String>,
 }
@@ -56,10 +58,13 @@ impl Args {
         let environment = environment::read(&mut variables)?;
         let path = self.config.or(environment.config);
         let (file, warning) = path.as_deref().map(file::read).transpose()?.unwrap_or_default();
+        let mut fixed = self.options.over(environment.options);
+        let log_warning = environment::inherit_log_level(&mut variables, &mut fixed.log_level);
         Ok(Configuration {
-            fixed: self.options.over(environment.options),
+            fixed,
             file,
             warning,
+            log_warning,
             path,
             unknown: variables.into_keys().collect(),
         })

@@ -218,3 +218,20 @@ test("a screenshot can be taken, and is saved if SCREENSHOT names a file", () =>
     await page.screenshot({ path: SCREENSHOT });
   }),
 );
+
+test("different members have different labels", () =>
+  visit({}, async (page) => {
+    const labels = (names) =>
+      page.evaluate(async (names) => {
+        const [{ state }, { short }] = await Promise.all([import("/page/store.js"), import("/page/names.js")]);
+        const { view } = state;
+        state.view = { members: names.map((name) => ({ name })) };
+        const labels = names.map(short);
+        state.view = view;
+        return labels;
+      }, names);
+    const hosts = [17, 18].map((last) => `ip-10-120-33-${last}.eu-central-1.compute.internal`);
+    assert.deepEqual(await labels(hosts), ["17", "18"]);
+    assert.deepEqual(await labels([...hosts, "bastion"]), ["17", "18", "bastion"]);
+    assert.deepEqual(await labels([...hosts, "17"]), [hosts[0], "18", "17"]);
+  }));

@@ -14,20 +14,41 @@ function sharedStart([first, ...others]) {
 
 const reversed = (text) => [...text].reverse().join("");
 
-/** What all names of `view` begin and end with. */
-let shared = { view: null, start: 0, end: 0 };
+/** The label of each member of `view`. */
+let cached = { view: null, labels: new Map() };
 
 /** Text without its middle. */
 export const clipped = (text) => (text.length > LENGTH_MAX ? `${text.slice(0, 6)}…${text.slice(-7)}` : text);
 
-/** A name without what it shares with all others, such as a domain, if it is long. */
+/** Pairs of name and label. A long name loses what it shares with all others, such as a domain. */
+function shortened(names) {
+  const [start, end] = [sharedStart(names), sharedStart(names.map(reversed))];
+  return names.map((name) => {
+    if (name.length <= LENGTH_MAX) return [name, name];
+    const host = name.slice(0, name.length - end);
+    return [name, clipped((host.length > LENGTH_MAX && host.slice(start)) || host)];
+  });
+}
+
+/** The groups of names that have the same label. */
+function collisions(labels) {
+  const groups = new Map([...labels.values()].map((label) => [label, []]));
+  for (const [name, label] of labels) groups.get(label).push(name);
+  return [...groups.values()].filter((names) => names.length > 1);
+}
+
+/** Names with the same label are shortened among themselves. If that does not help, they are shown in full. */
+function distinctLabels(names) {
+  const labels = new Map(names.length ? shortened(names) : []);
+  for (const [name, label] of collisions(labels).flatMap(shortened)) labels.set(name, label);
+  for (const name of collisions(labels).flat()) labels.set(name, name);
+  return labels;
+}
+
+/** A label that no other member has. */
 export function short(name) {
   if (name.length <= LENGTH_MAX) return name;
   const { view } = state;
-  if (shared.view !== view) {
-    const names = view.members.map(({ name }) => name);
-    shared = { view, start: sharedStart(names), end: sharedStart(names.map(reversed)) };
-  }
-  const host = name.slice(0, name.length - shared.end);
-  return clipped((host.length > LENGTH_MAX && host.slice(shared.start)) || host);
+  if (cached.view !== view) cached = { view, labels: distinctLabels(view.members.map(({ name }) => name)) };
+  return cached.labels.get(name) ?? name;
 }

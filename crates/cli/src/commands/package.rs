@@ -26,10 +26,18 @@ pub(crate) struct ManArgs {
 ///
 /// # Errors
 /// The standard output cannot be written.
-pub(crate) fn completions(args: CompletionsArgs, mut program: Command) -> Result<(), Failure> {
+pub(crate) fn completions(args: CompletionsArgs, program: Command) -> Result<(), Failure> {
     let (name, mut script) = (program.get_name().to_owned(), Vec::new());
-    clap_complete::generate(args.shell, &mut program, name, &mut script);
+    clap_complete::generate(args.shell, &mut without_hidden(&program), name, &mut script);
     output::raw(&String::from_utf8_lossy(&script))
+}
+
+/// `clap_complete` offers hidden commands too, and clap cannot remove a command.
+fn without_hidden(program: &Command) -> Command {
+    Command::new("headcount")
+        .version(env!("CARGO_PKG_VERSION"))
+        .args(program.get_arguments().cloned())
+        .subcommands(program.get_subcommands().filter(|command| !command.is_hide_set()).cloned())
 }
 
 /// Writes the manual pages.

@@ -90,6 +90,9 @@ fn packages_get_completions_and_manual_pages() {
     for shell in ["bash", "zsh", "fish"] {
         let script = headcount(&["completions", shell]);
         assert!(script.code == Some(0) && script.stdout.contains("explain"), "{shell}");
+        for internal in ["lead-guard", "lead-hook", "watch-render"] {
+            assert!(!script.stdout.contains(internal), "{shell} offers {internal}");
+        }
     }
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().to_str().expect("text");

@@ -27,7 +27,7 @@ impl Engine {
     /// few periods. If the detection time changes, the period becomes a fifth of it, but at least 200 ms and at most 5 s.
     ///
     /// # Errors
-    /// [`ConfigError`] if the detection time is out of range, or shorter than five round trips on
+    /// [`ConfigError`] if the detection time is out of range, or is lowered below five round trips on
     /// this node's links. Then nothing changes.
     pub fn set_parameters(
         &mut self,

@@ -70,7 +70,10 @@ impl Config {
         };
         let config = self.with_detection(detector, detection_time, period);
         config.check()?;
-        check_against_links(detection_time, round_trip)?;
+        // Stalls look like slow links, and a longer detection time is the remedy for both.
+        if detection_time < in_force.detection_time {
+            check_against_links(detection_time, round_trip)?;
+        }
         Ok(config.parameters())
     }
 
@@ -99,7 +102,7 @@ fn check_against_links(detection_time: Duration, round_trip: Duration) -> Result
     }
     let range = format!(
         "at least {min:.1?}: round trips on this node's links take up to {round_trip:.1?}, and \
-             there must be time for {ROUND_TRIPS}"
+             there must be time for {ROUND_TRIPS}; a member's stalls count as round trips too"
     );
     let value = format!("{detection_time:?}");
     Err(ConfigError { field: "detection_time", value, range })

@@ -178,8 +178,23 @@ fn a_detection_time_too_short_for_slow_links_is_refused() {
     let error = refused.expect_err("a round trip takes half a second").to_string();
     assert!(error.starts_with("detection_time: 2s is out of range; use at least 2."), "{error}");
     assert!(error.contains("links take up to 5"), "{error}");
+    assert!(error.contains("stalls count"), "{error}");
     assert_eq!(net.engine(2).parameters(), before);
     net.engine(2).set_parameters(now, Detector::Observers, SECOND * 3).expect("slow enough");
+}
+
+#[test]
+fn slow_links_do_not_prevent_the_same_or_a_longer_detection_time() {
+    let mut net = Net::converged(6, &config());
+    set(&mut net, Detector::Observers, SECOND * 2);
+    net.latency = Duration::from_millis(250);
+    net.run(SECOND * 60);
+    let now = net.now;
+    for (millis, is_accepted) in [(2_000, true), (2_200, true), (2_100, false)] {
+        let time = Duration::from_millis(millis);
+        let result = net.engine(2).set_parameters(now, Detector::Observers, time);
+        assert_eq!(result.is_ok(), is_accepted, "{time:?}: {result:?}");
+    }
 }
 
 #[test]

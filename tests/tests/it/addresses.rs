@@ -380,3 +380,46 @@ fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
         });
     });
 }
+
+#[test]
+fn an_advertised_name_means_ipv6_only_on_a_host_with_ipv6() {
+    check("an_advertised_name_means_ipv6_only_on_a_host_with_ipv6", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        host.shell(
+            "printf '10.99.0.3 c.test\\nfd00::3 c.test\\n' >/run/hosts
+             mount --bind /run/hosts /etc/hosts",
+        );
+        let advertised = |bind: &str| {
+            let mut command = host.command(program());
+            command.args(["agent", "--plain", "--name", "c", "--http", ":0", "--socket", "off"]);
+            command.args(["--bind", bind, "--advertise", "c.test"]).env("RESOLV_MULTI", "on");
+            Agent::spawn("c", command)
+        };
+        assert_eq!(advertised(":7001").gossip, "10.99.0.3:7001");
+
+        // Behind NAT, the host's own address differs from that of the name.
+        host.shell("ip address add fd00::4/64 dev eth0 nodad");
+        assert_eq!(advertised(":7002").gossip, "[fd00::3]:7002");
+    });
+}
+
+#[test]
+fn agents_without_a_default_route_leave_loopback_when_they_join() {
+    check("agents_without_a_default_route_leave_loopback_when_they_join", |net| {
+        let hosts = net.hosts([("one", "10.99.0.1"), ("two", "10.99.0.2"), ("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let peers = [(0, "a"), (1, "b")].map(|(at, name)| {
+            hosts[at].shell("ip route delete default");
+            let mut command = hosts[at].command(program());
+            command.args(["agent", "--plain", "--name", name, "--http", "off"]);
+            command.arg("--socket").arg(sockets.path().join(name));
+            Agent::spawn(name, command)
+        });
+        let site = Site { peers, hosts, sockets };
+
+        let seeds = r#"{"seeds": ["10.99.0.1"]}"#;
+        assert_eq!(request(&site.peers[1].api(), "POST", "/v1/join", seeds).0, 200);
+        site.await_member("a", "10.99.0.1");
+        site.await_member("b", "10.99.0.2");
+    });
+}

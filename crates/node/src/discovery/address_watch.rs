@@ -85,7 +85,7 @@ impl AddressWatch {
         let next = match self.origin.clone() {
             Origin::NoRoute => self.by_routes(address, engine),
             Origin::Route if is_doubtful && self.was_on_host => self.by_routes(address, engine),
-            Origin::Name(name) if is_lost => self.by_name(name).map(with_port),
+            Origin::Name(name) if is_lost => self.by_name(name, address).map(with_port),
             Origin::Unmatched(network) => by_network(&network, None).map(with_port),
             Origin::Network(network) if is_doubtful => {
                 by_network(&network, Some(address.ip())).map(with_port)
@@ -111,6 +111,20 @@ impl AddressWatch {
         let lost = (is_lost && next.is_none()).then(|| self.lost(address));
         self.problem.set(lost.or_else(|| self.problem_at(next.unwrap_or(address))));
         next
+    }
+
+    /// The address that the node must move to before it joins through `seed`, if it has found no route so far.
+    pub(crate) fn before_join(&mut self, seed: SocketAddr, engine: &Engine) -> Option<SocketAddr> {
+        if self.origin != Origin::NoRoute {
+            return None;
+        }
+        let source = advertise::usable_source(self.bound, seed).filter(|ip| is_routable(*ip))?;
+        let address = SocketAddr::new(source, engine.table().own_attributes().address.port());
+
+        self.origin = Origin::Route;
+        self.was_on_host = true;
+        self.problem.set(self.problem_at(address));
+        Some(address)
     }
 
     /// A local address from which a member or a seed is reached, unless the present address is one of them.
@@ -140,12 +154,14 @@ impl AddressWatch {
     }
 
     /// The result of the last lookup, if that is an address of this host. Starts the next lookup otherwise.
-    fn by_name(&mut self, name: String) -> Option<IpAddr> {
+    fn by_name(&mut self, name: String, lost: SocketAddr) -> Option<IpAddr> {
         let found = self.lookup.try_join_next().and_then(Result::ok).flatten();
         let found = found.filter(|found| is_routable(found.ip()) && !is_missing(*found));
         if found.is_none() && self.lookup.is_empty() {
             let bound = self.bound;
-            self.lookup.spawn(async move { advertise::of_host(&name, bound).await.ok() });
+            // A host that is being renumbered lacks IPv6 only for a moment.
+            let has_ipv6 = lost.is_ipv6() || !interfaces::lacks_ipv6();
+            self.lookup.spawn(async move { advertise::of_host(&name, bound, has_ipv6).await.ok() });
         }
         found.map(|found| found.ip())
     }

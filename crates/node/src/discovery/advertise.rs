@@ -59,7 +59,7 @@ pub(crate) async fn choose(
         Some(Advertised::Address(Address { host: Some(host), port })) => {
             let may_change = listens_on_all && host.parse::<IpAddr>().is_err();
             let origin = if may_change { Origin::Name(host.to_owned()) } else { Origin::Fixed };
-            let address = of_host(host, bound).await;
+            let address = of_host(host, bound, !interfaces::lacks_ipv6()).await;
             (address.map(|address| (address, origin, "it is configured".to_owned())), port)
         }
         Some(Advertised::Address(Address { host: None, port })) => {
@@ -91,11 +91,17 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
 }
 
 /// The address of a host name or an IP address, with the bound port. The error says what is wrong, and what to write.
-pub(crate) async fn of_host(host: &str, bound: SocketAddr) -> Result<SocketAddr, String> {
+pub(crate) async fn of_host(
+    host: &str,
+    bound: SocketAddr,
+    has_ipv6: bool,
+) -> Result<SocketAddr, String> {
     let fix = "write an address that other members reach, a subnet such as 10.2.0.0/24, or interface:eth1";
     let found = lookup(&text::join(host, bound.port())).await;
     let found = found.map_err(|error| format!("does not resolve: {error}; {fix}"))?;
-    let same_family = found.iter().find(|address| address.is_ipv4() == bound.is_ipv4());
+    // A dual-stack socket binds even on a host without IPv6.
+    let prefers_ipv4 = bound.is_ipv4() || (bound.ip().is_unspecified() && !has_ipv6);
+    let same_family = found.iter().find(|address| address.is_ipv4() == prefers_ipv4);
     let mut address = same_family.or(found.first()).copied();
     if address.is_some_and(|it| it.ip().is_loopback()) && !bound.ip().is_loopback() {
         let listens_at = |it: &SocketAddr| {

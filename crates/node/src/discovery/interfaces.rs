@@ -60,6 +60,12 @@ pub(crate) fn addresses_in(network: &Network) -> io::Result<Vec<HostAddress>> {
     Ok(found)
 }
 
+/// Whether this host is known to have no IPv6 address beyond loopback and link-local.
+pub(crate) fn lacks_ipv6() -> bool {
+    if_addrs::get_if_addrs()
+        .is_ok_and(|all| !all.iter().any(|it| it.ip().is_ipv6() && is_routable(it.ip())))
+}
+
 /// The address in a line of [`IPV6_LIST`], if it is temporary or deprecated.
 fn unstable_address(line: &str) -> Option<IpAddr> {
     let mut fields = line.split_whitespace();

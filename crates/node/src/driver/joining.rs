@@ -54,8 +54,12 @@ impl<T: Transport> Driver<T> {
     pub(super) fn follow_address(&mut self, instant: Instant, now: Time) {
         let address = self.address_watch.check(instant, &self.engine);
         self.presence.set_has_address(!self.address_watch.is_waiting());
-        let Some(address) = address else { return };
+        if let Some(address) = address {
+            self.move_to(now, address);
+        }
+    }
 
+    pub(super) fn move_to(&mut self, now: Time, address: SocketAddr) {
         let old = self.engine.table().own_attributes().address;
         match self.engine.set_address(now, address) {
             Ok(()) => {

@@ -35,6 +35,15 @@ pub async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
     lookup_with(address, |host| Ok(format!("{host}:0").to_socket_addrs()?.collect())).await
 }
 
+/// What is wrong with a seed, given as `host:port`, whose host looks like a port, and the remedy. The resolver would read
+/// 7001 as 0.0.27.89. It reads 0 and larger numbers as addresses that can work.
+pub fn port_as_host(seed: &str) -> Option<(String, String)> {
+    let (host, _) = seed.rsplit_once(':')?;
+    let port = host.parse::<u16>().ok().filter(|port| *port != 0)?;
+    let remedy = format!("write host:port, or 127.0.0.1:{port} for this host");
+    Some((format!("{host:?} is only a number"), remedy))
+}
+
 /// The address to use instead of a loopback address of `host`: one of `found` that this host has and others can reach, IPv4
 /// first. Debian maps a host's own name to 127.0.1.1, whatever other addresses the name has.
 pub(crate) fn beyond_loopback(host: &str, found: &[SocketAddr]) -> Option<SocketAddr> {
@@ -165,5 +174,12 @@ mod tests {
         let found = lookup("localhost:7").await.expect("it resolves");
         assert!(!found.is_empty());
         assert!(found.iter().all(|it| it.ip().is_loopback() && it.port() == 7), "{found:?}");
+    }
+
+    #[test]
+    fn numeric_hosts_that_can_work_are_not_taken_for_ports() {
+        for seed in ["0:7001", "127.1:7001", "2130706433:7001"] {
+            assert_eq!(port_as_host(seed), None, "{seed}");
+        }
     }
 }

@@ -65,6 +65,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let configuration = args.configuration()?;
     let mut options = configuration.options();
     options.read_ticket()?;
+    options.check_seeds()?;
     let log = Log::start(options.log_level(), options.log_format())?;
     serve(options, configuration, &log, Signals::listen()?).await
 }

@@ -182,3 +182,13 @@ fn a_voter_with_an_unusable_directory_never_starts_its_node() {
         ended.stderr
     );
 }
+
+#[test]
+fn a_seed_that_is_only_a_number_is_refused_unless_there_is_another() {
+    let alone = [&AGENT[..], &["--seed", "7001"]].concat();
+    assert_refused(&alone, &["only a number", "127.0.0.1:7001"]);
+
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--seed", "7001", "--seed", &a.gossip]);
+    assert!(problem(&b, "seed_unresolved").contains("127.0.0.1:7001"));
+}

@@ -7,6 +7,7 @@ use std::net::{Ipv6Addr, SocketAddr, UdpSocket};
 use headcount_swim::SeedError;
 use headcount_wire::RefuseCode;
 
+use crate::lookup::port_as_host;
 use crate::problem::Problem;
 use crate::text::DEFAULT_PORT;
 use crate::transport::cause::Cause;
@@ -177,6 +178,10 @@ fn remedy(error: &SeedError, cause: Option<Cause>) -> &'static str {
 
 /// The problem of a seed, given as `host:port`, whose lookup has failed.
 pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
+    if let Some((message, remedy)) = port_as_host(seed) {
+        return Problem::new(ProblemKind::SeedUnresolved, format!("the seed {message}"), remedy);
+    }
+
     let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host);
     let rewrite = "write a host name or an IP address, with an optional port";
     let is_odd = |c: &char| !c.is_ascii_alphanumeric() && !"-_.".contains(*c);

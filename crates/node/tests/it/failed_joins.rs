@@ -70,6 +70,7 @@ const CASES: &[(Fault, &[bool], &str, &str, &str)] = &[
     (Fault::Name("${SEED}.invalid"), BOTH, "seed_unresolved", "no host name contains '$'", "write a host name"),
     (Fault::Name("peers..invalid"), BOTH, "seed_unresolved", "has an empty part", "write a host name"),
     (Fault::Name("10.0.0.256"), BOTH, "seed_unresolved", "is no valid IP address", "write a host name"),
+    (Fault::Name("7001"), BOTH, "seed_unresolved", "is only a number", "127.0.0.1:7001"),
     (Fault::Source(None), BOTH, "seed_source", "no source has listed a seed", "list a running member"),
     (Fault::Source(Some("access denied")), BOTH, "seed_source", "access denied", "check the seed file"),
     (Fault::TooFewMembers, BOTH, "too_few_members", "2 of the 3 members", "--bootstrap-expect"),

@@ -30,6 +30,7 @@ impl Configuration {
             return Ok(());
         }
         next.read_ticket()?;
+        next.check_seeds()?;
         let (name, address) = next.clone().builder().dry_run().await.map_err(not_started)?;
         let _ = arbiter::voters_of(&next, name.as_str(), address)?;
         check_owner(&self.options(), &next, name.as_str(), node)

@@ -2,11 +2,13 @@
 
 use headcount::discovery::SeedFile;
 use headcount::keys::Ticket;
+use headcount::lookup::port_as_host;
 use headcount::text::{Address, Advertised};
 use headcount::{Builder, Node};
 
 use crate::agent::options::Options;
 use crate::api::DEFAULT_CLUSTER;
+use crate::failure::Failure;
 
 impl Options {
     /// Template for the nodes of sessions: the agent's options without those that identify the
@@ -35,6 +37,23 @@ impl Options {
         let of_ticket = self.ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
         let cluster = self.cluster.clone().or(of_ticket.map(|ticket| ticket.cluster));
         cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
+    }
+
+    /// Refuses seeds that are only numbers, unless the agent has another way to find or start its cluster.
+    pub(crate) fn check_seeds(&self) -> Result<(), Failure> {
+        let ticket = self.ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
+        let has_other_way = self.seed.iter().any(|seed| port_as_host(seed).is_none())
+            || ticket.is_some_and(|ticket| !ticket.seeds.is_empty())
+            || self.seed_file.is_some()
+            || self.seed_command.is_some()
+            || self.state.is_some()
+            || self.bootstrap_expect.is_some();
+        match self.seed.iter().find_map(|seed| port_as_host(seed)) {
+            Some((message, remedy)) if !has_other_way => {
+                Err(Failure::input("seed", format!("{message}; {remedy}")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// A builder for the agent's node.

@@ -21,6 +21,9 @@ use crate::text;
 /// At most this many members are named one by one.
 const MEMBERS_MAX: usize = 16;
 
+/// Fewer lost pings do not show that a link keeps losing packets.
+const LOST_PINGS_MIN: f32 = 3.0;
+
 /// Names that have quotes or blanks around them, probably by accident. They stay as they are, because other members
 /// know them so.
 pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
@@ -290,11 +293,7 @@ impl Diagnosis<'_> {
 
     fn of_lossy_link(&self, member: &Member) -> Option<Problem> {
         let place = self.lossy_links.binary_search_by_key(&member.id(), |(id, _)| *id).ok()?;
-        let LinkCondition { loss, samples, .. } = self.lossy_links[place].1;
-        let lost = loss * samples as f32;
-        let message = format!(
-            "the link to it keeps losing packets: {lost:.0} of the last {samples} pings were lost or late"
-        );
+        let message = describe_loss(self.lossy_links[place].1)?;
         let remedy = "check the network and the load of both hosts, starting with the host that has the most lossy links";
         member
             .is_live()
@@ -376,6 +375,14 @@ impl Diagnosis<'_> {
             };
         Problem::public(ProblemKind::Failed, format!("failed {ago} ago: {why}"), remedy)
     }
+}
+
+/// `None` if the figures show no lasting loss. They start afresh when a slow link recovers, while its loss score stays.
+fn describe_loss(LinkCondition { loss, samples, .. }: LinkCondition) -> Option<String> {
+    let lost = (loss * samples as f32).round();
+    (lost >= LOST_PINGS_MIN).then(|| {
+        format!("the link to it keeps losing packets: {lost:.0} of the last {samples} pings were lost or late")
+    })
 }
 
 fn seems_to_run(member: &Member) -> bool {
@@ -589,5 +596,13 @@ mod tests {
             "{remedy}"
         );
         assert_eq!(problems(condition(), &seeds), found[1..]);
+    }
+
+    #[test]
+    fn a_link_is_called_lossy_only_if_its_figures_show_it() {
+        let text =
+            |loss, samples| describe_loss(LinkCondition { loss, samples, ..Default::default() });
+        assert_eq!([text(0.0, 1), text(0.5, 4)], [None, None]);
+        assert!(text(0.3, 10).is_some_and(|it| it.contains("3 of the last 10")));
     }
 }

@@ -153,3 +153,9 @@ fn the_latencies_to_different_sites_do_not_add_up_to_an_excuse() {
     );
     assert_prints("cluster", &["nodes=5", &faults, "expect.detect_within=1s"], 1, "FAIL detection");
 }
+
+#[test]
+fn the_advised_detection_time_survives_the_suggested_pauses() {
+    assert!(headcount(&["sim", "new", "gc-pauses"]).stdout.contains("1.25 times"));
+    run("gc-pauses", &["faults[0].frozen=6s", "engine.detection_time=7500ms"], 0);
+}

@@ -27,7 +27,7 @@ pub(crate) struct Alarms {
 impl Alarms {
     pub(crate) fn new(scenario: &Scenario) -> Alarms {
         let hang_ups = scenario.wills.hang_ups.iter().map(|hang_up| hang_up.at);
-        let first_fault = scenario.fault_times().map(|(at, _)| at).chain(hang_ups).min();
+        let first_fault = hang_ups.chain(scenario.first_fault()).min();
         Alarms {
             nodes: scenario.nodes,
             is_lossy: scenario.network.loss > 0.0,

@@ -85,7 +85,8 @@ impl FaultTraffic {
         let extra = scenario
             .extra_faults
             .iter()
-            .filter(|fault| fault.kind.is_firewall() || fault.kind.is_directed());
+            .filter(|fault| fault.kind.is_firewall() || fault.kind.is_directed())
+            .filter(|fault| !fault.is_topology());
         spans.extend(extra.map(|fault| fault.at..fault.until.unwrap_or(end)));
         // The end of the run is calm if the faults are long over. Otherwise the time before them is.
         let first = spans.iter().map(|span| span.start).min().unwrap_or(end);

@@ -63,8 +63,7 @@ impl Scenario {
     /// A calm window before the first fault is needed for comparison.
     fn validate_idle(&self) -> Result<(), String> {
         let calm = self.started() + Duration::from_secs(WINDOW_SECS);
-        let first = self.fault_times().map(|(at, _)| at).min();
-        match (self.expect.idle_within, first) {
+        match (self.expect.idle_within, self.first_fault()) {
             (None, _) => Ok(()),
             (Some(_), None) => Err("there is no fault to come back from; add one".to_owned()),
             (Some(_), Some(first)) if first < calm => Err(format!(

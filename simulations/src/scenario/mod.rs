@@ -406,6 +406,13 @@ impl Scenario {
         times.chain(self.extra_faults.iter().map(|fault| (fault.at, fault.until)))
     }
 
+    /// When the first fault begins. The latency between sites counts only if there is no other fault.
+    pub(crate) fn first_fault(&self) -> Option<Duration> {
+        let extra = self.extra_faults.iter().filter(|fault| !fault.is_topology());
+        let starts = self.faults.iter().map(Fault::at).chain(extra.map(|fault| fault.at));
+        starts.min().or_else(|| self.extra_faults.first().map(|fault| fault.at))
+    }
+
     /// The extra fault with this number in a run, and its index in `extra_faults`.
     pub(crate) fn numbered_extra_fault(&self, number: usize) -> Option<(usize, &ExtraFault)> {
         let index = number.checked_sub(self.faults.len())?;

@@ -159,3 +159,19 @@ fn the_advised_detection_time_survives_the_suggested_pauses() {
     assert!(headcount(&["sim", "new", "gc-pauses"]).stdout.contains("1.25 times"));
     run("gc-pauses", &["faults[0].frozen=6s", "engine.detection_time=7500ms"], 0);
 }
+
+#[test]
+fn a_permanent_latency_between_sites_is_not_the_first_fault() {
+    let (alarms, idle) = ("expect.no_alarms=true", "expect.idle_within=30s");
+    let traffic = "expect.metrics=[{ name = 'fault_traffic', at_most = 0.01 }]";
+    let output = run("zone-loss", &[alarms, idle, traffic], 1);
+    for expected in ["ok   no_alarms", "idle_bytes_per_node_s_before", "FAIL metric_fault_traffic"]
+    {
+        assert!(output.contains(expected), "{output}");
+    }
+
+    let alone = "faults=[{ kind = 'latency', at = '0s', latency = '20ms', from = ['n0'] }]";
+    for setting in ["faults[0].at=1s", "faults[0].until=10s", alone] {
+        assert_prints("zone-loss", &[setting, idle], 2, "leaves no idle time");
+    }
+}

@@ -152,6 +152,11 @@ impl ExtraFault {
         self.nodes.is_empty() && self.random == 0 && self.from.is_none() && self.to.is_none()
     }
 
+    /// Whether it is a directed latency for the whole run, which describes the distance between sites.
+    pub(crate) fn is_topology(&self) -> bool {
+        self.kind == ExtraFaultKind::LinkLatency && self.at.is_zero() && self.until.is_none()
+    }
+
     /// `down` and `wait`, or their defaults.
     pub(crate) fn deploy_times(&self) -> [Duration; 2] {
         [self.down, self.wait].map(|time| time.unwrap_or(Duration::from_secs(5)))

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::record::message::Message;
-use crate::scenario::list_of;
+use crate::scenario::{Scenario, list_of};
 
 /// One entry of a trace. Serialized, its fields are those of `headcount sim replay --json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -127,6 +127,21 @@ pub enum EntryKind {
         /// Kind of the fault.
         kind: &'static str,
     },
+}
+
+impl Entry {
+    /// Like `to_string`, but numbers a fault as the file and the settings of `scenario` do.
+    #[doc(hidden)]
+    pub fn describe(&self, scenario: &Scenario) -> String {
+        let text = self.to_string();
+        match self.what {
+            EntryKind::FaultBegins { fault, kind, .. } | EntryKind::FaultEnds { fault, kind } => {
+                let list = list_of(kind);
+                text.replacen(&format!("{list}[{fault}]"), &scenario.fault_path(list, fault), 1)
+            }
+            _ => text,
+        }
+    }
 }
 
 impl fmt::Display for Entry {

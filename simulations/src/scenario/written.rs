@@ -7,7 +7,7 @@ use serde::Deserialize;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer, Error, ValueDeserializer};
 use toml::{Table, Value};
 
-use crate::scenario::check::{PathStep, Wrong};
+use crate::scenario::check::{PathStep, Wrong, show_path};
 use crate::scenario::fault::read::is_extra;
 use crate::scenario::{ExtraFault, Scenario};
 
@@ -100,8 +100,20 @@ impl Scenario {
 
     /// Gives an error about a fault the path under which that fault was written.
     pub(super) fn as_written(&self, mut wrong: Wrong) -> Wrong {
+        self.restore_path(&mut wrong.path);
+        wrong
+    }
+
+    /// The path by which settings address an item of the `list` `faults` or `extra_faults`.
+    pub(crate) fn fault_path(&self, list: &'static str, index: usize) -> String {
+        let mut path = [PathStep::Key(list), PathStep::Item(index)];
+        self.restore_path(&mut path);
+        show_path(&path)
+    }
+
+    fn restore_path(&self, path: &mut [PathStep]) {
         let moved = &self.written.moved;
-        match &mut wrong.path[..] {
+        match path {
             [PathStep::Key("faults"), PathStep::Item(index), ..] => {
                 *index = moved.iter().fold(*index, |index, at| index + usize::from(*at <= index));
             }
@@ -113,7 +125,6 @@ impl Scenario {
             }
             _ => {}
         }
-        wrong
     }
 
     /// The number of nodes that the scenario was written for, if a setting has changed it.

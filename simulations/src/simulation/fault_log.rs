@@ -107,13 +107,15 @@ impl FaultLog {
         };
         let describe = |(number, fault): (usize, &Fault)| {
             let (kind, at) = (fault.kind(), Time::ZERO + fault.at());
-            format!("faults[{number}], a {kind} from {at} on, did nothing to any message")
+            let path = world.scenario.fault_path("faults", number);
+            format!("{path}, a {kind} from {at} on, did nothing to any message")
         };
         let extra = self.extra_faults(world).filter_map(|(index, fault, messages)| {
             let over = world.now >= Time::ZERO + fault.until.unwrap_or(world.scenario.duration);
             let (kind, at) = (fault.kind.as_str(), Time::ZERO + fault.at);
             (over && messages == 0).then(|| {
-                format!("extra_faults[{index}], a {kind} from {at} on, did nothing to any message")
+                let path = world.scenario.fault_path("extra_faults", index);
+                format!("{path}, a {kind} from {at} on, did nothing to any message")
             })
         });
         world.scenario.faults.iter().enumerate().filter(idle).map(describe).chain(extra).collect()

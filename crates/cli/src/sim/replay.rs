@@ -78,7 +78,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             entries.extend(new);
         } else {
             output::raw(&fitted(
-                &new.iter().map(|entry| format!("{entry}\n")).collect::<String>(),
+                &new.iter().map(|entry| entry.describe(&scenario) + "\n").collect::<String>(),
             ))?;
         }
     }

@@ -175,3 +175,17 @@ fn a_permanent_latency_between_sites_is_not_the_first_fault() {
         assert_prints("zone-loss", &[setting, idle], 2, "leaves no idle time");
     }
 }
+
+#[test]
+fn text_numbers_faults_as_settings_do_and_json_as_rust_does() {
+    let text = headcount(&["sim", "replay", "zone-loss", "--set", "faults[1].until=9s"]).stdout;
+    for expected in ["## faults[1], link_latency, ends", "## faults[2], crash, begins"] {
+        assert!(text.contains(expected), "{text}");
+    }
+    let again = "faults[3]={ kind = 'crash', at = '50s', nodes = ['n8'] }";
+    assert_prints("zone-loss", &[again], 1, "faults_struck: faults[3], a crash");
+
+    let json = headcount(&["sim", "replay", "zone-loss", "--json"]).stdout;
+    let json = String::from_iter(json.split_whitespace());
+    assert!(json.contains(r#""fault":0,"kind":"crash""#), "{json}");
+}

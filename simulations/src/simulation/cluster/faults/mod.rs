@@ -71,8 +71,8 @@ impl Simulation {
             self.fault_log.took_effect();
         } else {
             let (kind, at) = (fault.kind(), self.world.now);
-            self.fault_log
-                .had_no_effect(format!("faults[{number}], a {kind} at {at}, affected no node"));
+            let path = self.world.scenario.fault_path("faults", number);
+            self.fault_log.had_no_effect(format!("{path}, a {kind} at {at}, affected no node"));
         }
     }
 

@@ -18,6 +18,8 @@ pub(crate) struct FaultLog {
     fired: u64,
     /// The restarted processes that no seed has let in, with the labels of their nodes.
     without_seed: BTreeMap<usize, String>,
+    /// The nodes that each rolling deploy has skipped, by its index in `extra_faults`.
+    skipped: BTreeMap<usize, Vec<usize>>,
     /// How often each fault affected a node, by its number.
     nodes_hit: BTreeMap<usize, u64>,
     met: Met,
@@ -47,6 +49,10 @@ impl FaultLog {
 
     pub(crate) fn joined_through_seed(&mut self, process: usize) {
         self.without_seed.remove(&process);
+    }
+
+    pub(crate) fn deploy_skipped(&mut self, index: usize, node: usize) {
+        self.skipped.entry(index).or_default().push(node);
     }
 
     pub(crate) fn took_effect(&mut self) {
@@ -90,6 +96,12 @@ impl FaultLog {
             detail += &format!(
                 "\n{first}{more} restarted without a working seed; raise start.seeds, or give the fault `memory = true`"
             );
+        }
+        for (index, nodes) in &self.skipped {
+            let path = world.scenario.fault_path("extra_faults", *index);
+            let nodes = nodes.iter().filter_map(|node| world.nodes.get(*node));
+            let labels = Vec::from_iter(nodes.map(|node| node.label.as_str())).join(", ");
+            detail += &format!("\n{path}, a deploy, skipped nodes that were not running: {labels}");
         }
         Check::new("faults_struck", pass, detail)
     }

@@ -189,3 +189,12 @@ fn text_numbers_faults_as_settings_do_and_json_as_rust_does() {
     let json = String::from_iter(json.split_whitespace());
     assert!(json.contains(r#""fault":0,"kind":"crash""#), "{json}");
 }
+
+#[test]
+fn a_deploy_names_the_nodes_that_it_skips() {
+    let faults = "faults=[{ kind = 'rolling_deploy', at = '1s', down = '1s', wait = '1s' }]";
+    let settings = ["nodes=4", "expect={}", faults, "start.interval=5s"];
+    let expected = "faults[0], a deploy, skipped nodes that were not running: n1, n2, n3";
+    assert_prints("rolling-deploy", &settings, 0, expected);
+    assert!(!run("rolling-deploy", &settings[..3], 0).contains("skipped nodes"));
+}

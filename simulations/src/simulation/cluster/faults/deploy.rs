@@ -16,7 +16,7 @@ impl Simulation {
         down: Option<usize>,
         mut left: VecDeque<usize>,
     ) {
-        let Some((_, fault)) = self.world.scenario.numbered_extra_fault(number) else { return };
+        let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) else { return };
         let ([down_for, wait], memory, now) = (fault.deploy_times(), fault.memory, self.world.now);
         if let Some(node) = down {
             if self.world.nodes[node].running.as_ref().is_some_and(|running| running.leaving) {
@@ -29,7 +29,7 @@ impl Simulation {
             }
             return;
         }
-        // A node that is down already belongs to another fault.
+        // A node that is down has yet to start, or belongs to another fault.
         while let Some(node) = left.pop_front() {
             if self.apply_to(number, &[node], |sim, node| sim.begin_leave(node, LEAVE_DEADLINE)) {
                 return self.continue_at(
@@ -38,6 +38,7 @@ impl Simulation {
                     OngoingFault::Deploy { down: Some(node), left },
                 );
             }
+            self.fault_log.deploy_skipped(index, node);
         }
     }
 }

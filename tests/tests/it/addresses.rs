@@ -417,8 +417,21 @@ fn agents_without_a_default_route_leave_loopback_when_they_join() {
         });
         let site = Site { peers, hosts, sockets };
 
-        let seeds = r#"{"seeds": ["10.99.0.1"]}"#;
-        assert_eq!(request(&site.peers[1].api(), "POST", "/v1/join", seeds).0, 200);
+        // A failed join over another interface must not decide the address.
+        site.hosts[1]
+            .shell("ip link add spare up type bridge; ip address add 10.98.0.1/24 dev spare");
+        let join = |seed: &str| {
+            request(
+                &site.peers[1].api(),
+                "POST",
+                "/v1/join",
+                &format!(r#"{{"seeds": ["{seed}"]}}"#),
+            )
+            .0
+        };
+        join("10.98.0.1:9");
+        assert_eq!(join("10.99.0.1"), 200);
+        assert!(site.peers[1].get("/v1/members").to_string().contains("10.99.0.2:"));
         site.await_member("a", "10.99.0.1");
         site.await_member("b", "10.99.0.2");
     });

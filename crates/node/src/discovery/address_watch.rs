@@ -99,7 +99,9 @@ impl AddressWatch {
         let has_waited = |since: Instant| now >= since + engine.config().detection_time;
         let next = next.filter(|_| self.detour_since.is_none_or(has_waited));
 
-        if next.is_some() {
+        let has_answer = || engine.table().live().any(|member| engine.has_answered(member.id()));
+        let is_join_confirmed = self.origin == Origin::NoRoute && self.was_on_host && has_answer();
+        if next.is_some() || is_join_confirmed {
             self.was_on_host = true;
             match &self.origin {
                 Origin::NoRoute => self.origin = Origin::Route,
@@ -113,18 +115,19 @@ impl AddressWatch {
         next
     }
 
-    /// The address that the node must move to before it joins through `seed`, if it has found no route so far.
+    /// The address that the node must move to before it joins through `seed`, if it has found no route so far. The
+    /// join may fail, so the choice is final only once a member has answered.
     pub(crate) fn before_join(&mut self, seed: SocketAddr, engine: &Engine) -> Option<SocketAddr> {
         if self.origin != Origin::NoRoute {
             return None;
         }
         let source = advertise::usable_source(self.bound, seed).filter(|ip| is_routable(*ip))?;
-        let address = SocketAddr::new(source, engine.table().own_attributes().address.port());
+        let present = engine.table().own_attributes().address;
+        let address = SocketAddr::new(source, present.port());
 
-        self.origin = Origin::Route;
         self.was_on_host = true;
         self.problem.set(self.problem_at(address));
-        Some(address)
+        (address != present).then_some(address)
     }
 
     /// A local address from which a member or a seed is reached, unless the present address is one of them.

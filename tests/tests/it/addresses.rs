@@ -400,6 +400,10 @@ fn an_advertised_name_means_ipv6_only_on_a_host_with_ipv6() {
         // Behind NAT, the host's own address differs from that of the name.
         host.shell("ip address add fd00::4/64 dev eth0 nodad");
         assert_eq!(advertised(":7002").gossip, "[fd00::3]:7002");
+
+        // As at the boot of a host that will get only IPv6.
+        host.shell("ip address flush dev eth0");
+        assert_eq!(advertised(":7003").gossip, "[fd00::3]:7003");
     });
 }
 

@@ -163,7 +163,7 @@ impl AddressWatch {
         if found.is_none() && self.lookup.is_empty() {
             let bound = self.bound;
             // A host that is being renumbered lacks IPv6 only for a moment.
-            let has_ipv6 = lost.is_ipv6() || !interfaces::lacks_ipv6();
+            let has_ipv6 = lost.is_ipv6() || !interfaces::is_ipv4_only();
             self.lookup.spawn(async move { advertise::of_host(&name, bound, has_ipv6).await.ok() });
         }
         found.map(|found| found.ip())

@@ -59,7 +59,7 @@ pub(crate) async fn choose(
         Some(Advertised::Address(Address { host: Some(host), port })) => {
             let may_change = listens_on_all && host.parse::<IpAddr>().is_err();
             let origin = if may_change { Origin::Name(host.to_owned()) } else { Origin::Fixed };
-            let address = of_host(host, bound, !interfaces::lacks_ipv6()).await;
+            let address = of_host(host, bound, !interfaces::is_ipv4_only()).await;
             (address.map(|address| (address, origin, "it is configured".to_owned())), port)
         }
         Some(Advertised::Address(Address { host: None, port })) => {
@@ -100,7 +100,8 @@ pub(crate) async fn of_host(
     let found = lookup(&text::join(host, bound.port())).await;
     let found = found.map_err(|error| format!("does not resolve: {error}; {fix}"))?;
     // A dual-stack socket binds even on a host without IPv6.
-    let prefers_ipv4 = bound.is_ipv4() || (bound.ip().is_unspecified() && !has_ipv6);
+    let names_ipv4 = found.iter().any(|address| address.is_ipv4() && !address.ip().is_loopback());
+    let prefers_ipv4 = bound.is_ipv4() || (bound.ip().is_unspecified() && !has_ipv6 && names_ipv4);
     let same_family = found.iter().find(|address| address.is_ipv4() == prefers_ipv4);
     let mut address = same_family.or(found.first()).copied();
     if address.is_some_and(|it| it.ip().is_loopback()) && !bound.ip().is_loopback() {

@@ -60,10 +60,11 @@ pub(crate) fn addresses_in(network: &Network) -> io::Result<Vec<HostAddress>> {
     Ok(found)
 }
 
-/// Whether this host is known to have no IPv6 address beyond loopback and link-local.
-pub(crate) fn lacks_ipv6() -> bool {
-    if_addrs::get_if_addrs()
-        .is_ok_and(|all| !all.iter().any(|it| it.ip().is_ipv6() && is_routable(it.ip())))
+/// Whether this host has addresses beyond loopback and link-local, and all are IPv4. A host without any may get IPv6 next.
+pub(crate) fn is_ipv4_only() -> bool {
+    let all = if_addrs::get_if_addrs().unwrap_or_default();
+    let routable = || all.iter().map(|interface| interface.ip()).filter(|ip| is_routable(*ip));
+    routable().next().is_some() && routable().all(|ip| ip.is_ipv4())
 }
 
 /// The address in a line of [`IPV6_LIST`], if it is temporary or deprecated.

@@ -176,7 +176,9 @@ fn remedy_to_connect(port: u16, reason: &str, link: Option<LinkCondition>) -> St
     let is_fast = |link: LinkCondition| {
         link.loss == 0.0 && link.timeout().is_some_and(|it| it < FAST_ROUND_TRIP)
     };
-    if reason == describe(StreamEnd::Refused) || link.is_some_and(is_fast) {
+    // A firewall may also reject with "No route to host" or another error of the system.
+    let is_rejected = reason == describe(StreamEnd::Refused) || reason.contains("(os error");
+    if is_rejected || link.is_some_and(is_fast) {
         return format!("open port {port} for TCP, or large values and calls do not arrive");
     }
     format!(
@@ -270,6 +272,7 @@ mod tests {
             ("timeout", link(SECOND / 100, 0.1), false),
             ("timeout", link(SECOND * 3, 0.0), false),
             ("timeout", None, false),
+            (&std::io::Error::from_raw_os_error(113).to_string(), None, true),
             (refused.as_str(), link(SECOND, 0.1), true),
         ] {
             let remedy = remedy_to_connect(7, reason, link);

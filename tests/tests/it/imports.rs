@@ -26,7 +26,7 @@ crates/node/src
     discovery rpc
     shared
     problem
-    listing quorum random transport
+    listing presence quorum random transport
     error
     clock doubt files lookup sort stats task text
 

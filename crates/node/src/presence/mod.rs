@@ -24,6 +24,7 @@
 mod join;
 mod peers;
 mod refusals;
+pub(crate) mod saved;
 mod snapshot;
 
 use std::net::SocketAddr;
@@ -37,7 +38,7 @@ use self::peers::Peers;
 use self::refusals::Refusals;
 pub(crate) use self::snapshot::Snapshot;
 use crate::doubt::Doubt;
-use crate::state_file::SavedPeer;
+use crate::presence::saved::SavedPeer;
 
 /// A node without other seeds looks for the saved peers that it expects for this many periods.
 const SEARCH_PERIODS: u32 = 5;

@@ -14,8 +14,8 @@ use headcount_state::{MemberId, Name, Time, Version};
 use headcount_swim::{Engine, Member, MemberEnd, Members};
 
 use super::Contact;
+use crate::presence::saved::SavedPeer;
 use crate::sort::sort_by_key;
-use crate::state_file::SavedPeer;
 
 /// The state file has at most this many live peers, and as many others.
 const SAVED_MAX: usize = 64;

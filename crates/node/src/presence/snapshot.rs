@@ -8,7 +8,7 @@ use headcount_swim::{Member, Members};
 use super::Contact;
 use super::peers::{Cause, Fate, Peer, Peers, live_hosts};
 use crate::doubt::Doubt;
-use crate::state_file::SavedPeer;
+use crate::presence::saved::SavedPeer;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Snapshot {

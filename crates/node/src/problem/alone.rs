@@ -6,8 +6,8 @@ use headcount_swim::{Member, Members};
 
 use crate::doubt::Doubt;
 use crate::presence::Snapshot;
+use crate::presence::saved::SavedPeer;
 use crate::problem::{Problem, ProblemKind};
-use crate::state_file::SavedPeer;
 use crate::text;
 
 /// The problem names at most this many peers.

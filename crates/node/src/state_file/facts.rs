@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use headcount_state::{Claim, Instance, Life, MemberId, Name, Status, Time, Update, Version};
+use headcount_state::{Claim, MemberId, Name, Status, Time, Update};
 use headcount_swim::{Ban, Engine, Parameters, StoredFacts};
 use headcount_wire::{BanFact, Facts, MAX_BANS};
 use serde::{Deserialize, Serialize};
 
+use crate::presence::saved::{parse_version, version_text};
 use crate::shared::Persistent;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -117,17 +118,6 @@ impl SavedList {
     }
 }
 
-/// The generation, the instance and the incarnation.
-pub(super) fn version_text(life: Life, incarnation: u32) -> String {
-    format!("{} {} {incarnation}", life.generation, life.instance.as_u64())
-}
-
-pub(super) fn parse_version(text: &str, status: Status) -> Option<Version> {
-    let mut numbers = text.split(' ').map_while(|number| number.parse::<u64>().ok());
-    let life = Life { generation: numbers.next()?, instance: Instance::from_u64(numbers.next()?)? };
-    Some(Version::new(life, numbers.next()?.try_into().ok()?, status))
-}
-
 fn parse_claim(line: &str, status: Status, unix_ms: u64) -> Option<Update> {
     let mut fields = line.splitn(3, ' ');
     let id = MemberId::from_u64(fields.next()?.parse().ok()?)?;
@@ -198,6 +188,8 @@ impl SavedParameters {
 
 #[cfg(test)]
 mod tests {
+    use headcount_state::{Instance, Life, Version};
+
     use super::*;
 
     #[test]

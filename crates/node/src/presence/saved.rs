@@ -2,11 +2,9 @@
 
 use std::net::SocketAddr;
 
-use headcount_state::{MemberId, Status, Version};
+use headcount_state::{Instance, Life, MemberId, Status, Version};
 use headcount_swim::Member;
 use serde::{Deserialize, Serialize};
-
-use super::facts::{parse_version, version_text};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SavedPeer {
@@ -59,4 +57,15 @@ impl SavedPeer {
     pub(crate) fn version(&self) -> Option<Version> {
         parse_version(&self.claim, Status::Left)
     }
+}
+
+/// The generation, the instance and the incarnation.
+pub(crate) fn version_text(life: Life, incarnation: u32) -> String {
+    format!("{} {} {incarnation}", life.generation, life.instance.as_u64())
+}
+
+pub(crate) fn parse_version(text: &str, status: Status) -> Option<Version> {
+    let mut numbers = text.split(' ').map_while(|number| number.parse::<u64>().ok());
+    let life = Life { generation: numbers.next()?, instance: Instance::from_u64(numbers.next()?)? };
+    Some(Version::new(life, numbers.next()?.try_into().ok()?, status))
 }

@@ -188,9 +188,10 @@ fn slow_links_do_not_prevent_the_same_or_a_longer_detection_time() {
     let mut net = Net::converged(6, &config());
     set(&mut net, Detector::Observers, SECOND * 2);
     net.latency = Duration::from_millis(250);
-    net.run(SECOND * 60);
-    let now = net.now;
     for (millis, is_accepted) in [(2_000, true), (2_200, true), (2_100, false)] {
+        // A change of the parameters resets the measured round trips.
+        net.run(SECOND * 60);
+        let now = net.now;
         let time = Duration::from_millis(millis);
         let result = net.engine(2).set_parameters(now, Detector::Observers, time);
         assert_eq!(result.is_ok(), is_accepted, "{time:?}: {result:?}");

@@ -59,7 +59,14 @@ impl Releases {
                 members.entry(release).or_default().push(name);
             }
         }
-        let part = |(release, names): (&&str, &Vec<&str>)| {
+
+        // As text, 0.1.10 would come before 0.1.9.
+        let mut members = Vec::from_iter(members);
+        members.sort_by_key(|(release, _)| {
+            Vec::from_iter(release.split(['.', ' ']).map(|number| number.parse::<u32>().ok()))
+        });
+
+        let part = |(release, names): &(&str, Vec<&str>)| {
             format!("{release} on {}", ranges(names.iter().copied(), NAMES_WIDTH))
         };
         let parts: Vec<String> = members.iter().map(part).collect();
@@ -80,8 +87,8 @@ mod tests {
         };
         assert_eq!(mixture([Some("0.1.3"), None, Some("0.1.3")]), None);
         assert_eq!(
-            mixture([Some("0.1.3"), None, Some(OLDER)]).as_deref(),
-            Some("the members run different releases: 0.1.2 or older on c; 0.1.3 on a")
+            mixture([Some("0.1.10"), None, Some(OLDER)]).as_deref(),
+            Some("the members run different releases: 0.1.2 or older on c; 0.1.10 on a")
         );
     }
 }

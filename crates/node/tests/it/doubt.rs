@@ -86,6 +86,8 @@ impl Scene {
             "heal" => cluster.heal(),
             "wait" => sleep(30 * SECOND).await,
             "hours" => sleep(3 * 3_600 * SECOND).await,
+            // After this time, a node drops all its records.
+            "days" => sleep(2 * 24 * 3_600 * SECOND).await,
             "evict" => cluster.node("b").evict("a", 3_600 * SECOND, "test").await.expect("a ban"),
             "forget" => _ = cluster.node("a").forget(&PEERS).await.expect("it runs"),
             _ => match step.split_once('-').expect("a step") {
@@ -126,7 +128,7 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait kill-a reject start wait heal cut kill-a start wait", alone),
         ("peers wait mute wait", alone),
         ("peers wait freeze-a wait", alone),
-        ("peers wait cut freeze-a kill-b kill-c hours thaw-a wait", alone),
+        ("peers wait cut freeze-a kill-b kill-c days thaw-a wait", alone),
         ("peers session wait cut wait", alone),
         ("peers wait cut wait session cut wait", alone),
         ("peers wait leave-b leave-c", sole),

@@ -12,7 +12,7 @@ pub(crate) enum Absence {
     Silent,
     /// The agent expects the peer, but knows it only from the state file.
     Saved,
-    /// The peer's host refuses connections. So may a firewall.
+    /// The peer's host or a firewall refuses connections, or the state file lists the peer as dead.
     Refused,
     /// The crash is proven.
     Dead,

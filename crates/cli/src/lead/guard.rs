@@ -280,8 +280,8 @@ impl Guard {
         true
     }
 
-    /// A guard that was faster has no record, so it demotes the service but cannot fence it. This guard therefore
-    /// finishes a demotion of its own before it exits.
+    /// Locks a removed lock file again. If another guard has locked it first, that guard lacks the lease's record and
+    /// cannot fence the service. This guard therefore demotes the service before it exits.
     fn restore_lock(&mut self, service: &mut Service) {
         let is_taken = matches!(self.lock.as_mut().map(Lock::restore), Some(Ok(false)));
         // Another user's file must not stop the service. `write` reports all other failures.

@@ -1,4 +1,4 @@
-//! Tells the log and the problems that this node misses its peers.
+//! Reports and logs the problem of a node that has no contact with its expected peers.
 
 use headcount_swim::Members;
 

@@ -46,7 +46,7 @@ const SEARCH_PERIODS: u32 = 5;
 /// A node that is alone probes the ports of at most this many peers in each tick.
 const PROBES_PER_TICK: usize = 3;
 
-/// What the driver must do for the presence.
+/// The I/O that [`Presence`] asks of the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// Call [`Presence::port_refused`] if this address refuses a connection.
@@ -76,7 +76,7 @@ impl Contact {
     }
 }
 
-/// What interrupts any phase of the join.
+/// Whether this node counts as a member. This is independent of the join's phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Membership {
     Member,
@@ -157,7 +157,7 @@ impl Presence {
     }
 
     pub(crate) fn port_refused(&mut self, now: Time, engine: &Engine, address: SocketAddr) {
-        let refusal_counts = self.refusals.test(engine, self.contact, &self.peers);
+        let refusal_counts = self.refusals.shows_end(engine, self.contact, &self.peers);
         self.peers.refused(now, address, refusal_counts);
     }
 
@@ -273,13 +273,13 @@ impl Presence {
     }
 
     fn review(&mut self, now: Time, engine: &Engine) {
-        let refusal_counts = self.refusals.test(engine, self.contact, &self.peers);
+        let refusal_counts = self.refusals.shows_end(engine, self.contact, &self.peers);
         self.peers.review(now, engine, self.contact, refusal_counts);
     }
 
     /// Probes the expected peers whose refusal would count. The engine tries a failed member's port only every few minutes.
     fn probe_failed_peers(&mut self, engine: &Engine) {
-        let refusal_counts = self.refusals.test(engine, self.contact, &self.peers);
+        let refusal_counts = self.refusals.shows_end(engine, self.contact, &self.peers);
         let is_due =
             |peer: &&SavedPeer| !engine.table().is_peer(peer.id()) && refusal_counts(peer.id());
         let due = Vec::from_iter(self.peers.expected().map(|peer| &peer.saved).filter(is_due));

@@ -60,8 +60,8 @@ impl Refusals {
         });
     }
 
-    /// Returns a test of whether a peer's refusal shows its end.
-    pub(super) fn test<'a>(
+    /// Returns a predicate: whether a refused connection shows that a peer's process has ended.
+    pub(super) fn shows_end<'a>(
         &'a self,
         engine: &Engine,
         contact: Contact,
@@ -72,7 +72,7 @@ impl Refusals {
         let uses_wills = self.takes_wills && config.detector == Detector::Observers;
 
         let without_will = match contact {
-            // A node holds only about three wills, so these speak for all peers.
+            // A node holds only about three wills, so their streams decide for the other peers too.
             Contact::Ended { .. } if !self.wills.is_empty() => {
                 peers.expected().all(|peer| has_closed(peer.saved.id()) != Some(false))
             }

@@ -270,7 +270,7 @@ struct World {
     has_restarted: bool,
 }
 
-/// Two commands, one write of a file, one crash and any number of fetches, in every order. The last node has a
+/// Two commands, one write of a file, one crash and any number of fetches, in every order. The last node has an
 /// unconfirmed ban.
 struct ThreeNodes;
 

@@ -85,7 +85,7 @@ impl World {
         pair
     }
 
-    /// What it would be called if this host had no doubt now.
+    /// If this host must have a doubt now, the error to report without one.
     fn must_doubt(&self, host: usize) -> Option<Wrong> {
         let Host { started, last_contact, last_heard, is_frozen, .. } = self.hosts[host];
         let last_contact = last_contact?;
@@ -118,7 +118,7 @@ impl World {
         self.peers(host).filter_map(kind).min()
     }
 
-    /// What it would be called if this host had a doubt now.
+    /// If this host must have no doubt now, the error to report for a doubt.
     fn must_not_doubt(&self, host: usize) -> Option<Wrong> {
         if self.steady_peers(host).next().is_some() {
             return Some(Wrong::DoubtInContact);

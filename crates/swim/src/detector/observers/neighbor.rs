@@ -39,7 +39,7 @@ pub(crate) struct CommonNeighbor {
     searched: Option<Time>,
 }
 
-/// Whom to ask besides the observers.
+/// The members to query in addition to the observers.
 struct Plan {
     vouchers: [Option<MemberId>; 2],
     /// The vouchers may not be enough, so random members should be asked too.

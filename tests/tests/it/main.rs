@@ -66,7 +66,7 @@ mod soak;
 mod testing_guide;
 #[cfg(feature = "system-tests")]
 mod tonic;
-#[cfg(feature = "release-tests")]
+#[cfg(feature = "system-tests")]
 mod upgrade;
 #[cfg(feature = "system-tests")]
 mod watch;

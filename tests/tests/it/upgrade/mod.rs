@@ -1,0 +1,241 @@
+//! A running cluster of each release is upgraded and rolled back, one agent after the other.
+//!
+//! `tests/released/build` builds the binaries of the releases. The test in this file needs only the newest release.
+
+#[cfg(feature = "release-tests")]
+mod older_releases;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use headcount_tests::{Agent, eventually, program, request, skip};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// The number and the commit of each release.
+const RELEASES: [(&str, &str); 10] = [
+    ("0.1.0", "6174293"),
+    ("0.1.1", "3fb17be"),
+    ("0.1.2", "c4d05c6"),
+    ("0.1.3", "67a0fbf"),
+    ("0.1.4", "8f4c51e"),
+    ("0.1.5", "c7b2fd0"),
+    ("0.1.6", "34d0e46"),
+    ("0.1.7", "b9178e0"),
+    ("0.1.8", "866692e"),
+    ("0.1.9", "0fdeec4"),
+];
+
+/// The first three are the voters. The last one leads a group.
+const NAMES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+
+/// Longer than a test takes, so that the leader keeps its token.
+const LEASE_MS: u64 = 300_000;
+
+struct Cluster {
+    /// The key file, and a folder for each agent that its next program uses too.
+    folder: TempDir,
+    /// The gossip port of all agents. Each test has its own.
+    port: u16,
+    agents: Vec<Agent>,
+    token: Value,
+}
+
+impl Cluster {
+    fn start(program: &Path, port: u16) -> Cluster {
+        let folder = tempfile::tempdir().expect("a folder");
+        let key = Command::new(program).arg("keygen").output().expect("the program runs").stdout;
+        std::fs::write(folder.path().join("keys"), key).expect("a key file");
+        let mut cluster = Cluster { folder, port, agents: Vec::new(), token: Value::Null };
+        for name in NAMES {
+            let agent = cluster.start_agent(name, program);
+            cluster.agents.push(agent);
+        }
+        for (name, agent) in NAMES.iter().zip(&cluster.agents) {
+            let (status, text) = request(&agent.http, "PUT", &format!("/v1/maps/m/{name}"), name);
+            assert!((200..300).contains(&status), "{status} {text}");
+        }
+        let ban = json!({ "name": "stranger", "for": "1h" }).to_string();
+        let (status, text) = request(&cluster.agents[0].http, "POST", "/v1/evict", &ban);
+        assert_eq!(status, 200, "{text}");
+        // New voters delay a group's first lease by its length, so the first one is short.
+        let short = json!({ "token": cluster.claim(1, 2_000) }).to_string();
+        eventually("the short lease is released", || {
+            request(&cluster.agents[4].http, "POST", "/v1/leaders/db/release", &short).0 == 200
+        });
+        cluster.token = cluster.claim(2, LEASE_MS);
+        cluster
+    }
+
+    fn start_agent(&self, name: &str, program: &Path) -> Agent {
+        let path = |file: &str| self.folder.path().join(file).display().to_string();
+        // Loopback addresses of this process alone, because a member keeps its port.
+        let [.., high, low] = std::process::id().to_be_bytes();
+        let address = format!("127.{high}.{low}.{}:{}", &name[1..], self.port);
+        let mut command = Command::new(program);
+        command.args(["agent", "--name", name, "--bind", &address, "--http", "127.0.0.1:0"]);
+        command.args(["--cluster", "upgrade", "--key-file", &path("keys")]);
+        command.args(["--state", &path(&format!("{name}.state"))]);
+        command.args(["--history", &path(&format!("{name}.history"))]);
+        command.args(NAMES[..3].iter().flat_map(|voter| ["--voter", voter]));
+        if NAMES[..3].contains(&name) {
+            command.args(["--arbiter", &path(name)]);
+        }
+        for other in self.agents.iter().filter(|other| other.gossip != address) {
+            command.args(["--seed", &other.gossip]);
+        }
+        let agent = Agent::spawn(name, command);
+        // Keys of a member end with its process.
+        let (status, text) = request(&agent.http, "PUT", "/v1/state/role", name);
+        assert!((200..300).contains(&status), "{status} {text}");
+        agent
+    }
+
+    /// Ends an agent as systemd does, and starts another program in its place.
+    fn replace(&mut self, index: usize, program: &Path) {
+        let agent = &mut self.agents[index];
+        agent.signal("TERM");
+        assert!(agent.wait().success(), "{}", agent.log());
+        no_false_failure(agent);
+        self.agents[index] = self.start_agent(NAMES[index], program);
+    }
+
+    /// Asks for the seat, or renews it, and returns the token.
+    fn claim(&self, term: u64, lease_ms: u64) -> Value {
+        let body = json!({ "term": term, "lease_ms": lease_ms }).to_string();
+        let mut token = Value::Null;
+        eventually("the voters answer", || {
+            let (status, text) =
+                request(&self.agents[4].http, "POST", "/v1/leaders/db/claim", &body);
+            let answer: Value = serde_json::from_str(&text).expect("valid JSON");
+            // New voters grant nothing until a lease has passed.
+            if status != 200 || answer["member"] == "" {
+                return false;
+            }
+            assert_eq!(answer["answer"], "granted", "{answer}");
+            token = answer["token"].clone();
+            true
+        });
+        token
+    }
+
+    /// Reads a value of the group through the first voter, or sets it to the argument.
+    fn value(&self, arguments: &[&str]) -> Output {
+        let mut command = Command::new(program());
+        command.args(["value", "db", "k", "--agent", &self.agents[0].api()]).args(arguments);
+        command.output().expect("the program runs")
+    }
+
+    fn check(&self) {
+        assert_eq!(self.claim(2, LEASE_MS), self.token, "n5 still leads");
+        eventually("all have one view", || {
+            let views: Vec<_> = self.agents.iter().filter_map(|it| it.json("members")).collect();
+            let is_whole = |view: &Value| {
+                let members = view["members"].as_array().expect("a list");
+                let alive = members.iter().filter(|member| member["status"] == "alive");
+                alive.map(|member| &member["name"]).eq(NAMES)
+            };
+            views.len() == NAMES.len()
+                && views.iter().all(|it| is_whole(it) && it["view_id"] == views[0]["view_id"])
+        });
+        for agent in &self.agents {
+            eventually("all know the leader", || {
+                let leaders = agent.get("/v1/leaders");
+                leaders[0]["member"] == "n5" && leaders[0]["token"] == self.token
+            });
+            eventually("all have the keys of all members", || {
+                let keys = agent.get("/v1/state?prefix=role");
+                let of = |name| json!({ "member": name, "key": "role", "value": name });
+                let keys = keys.as_array().expect("a list");
+                keys.len() == NAMES.len() && NAMES.iter().all(|name| keys.contains(&of(name)))
+            });
+            eventually("all have the shared map", || {
+                let map = agent.get("/v1/maps/m");
+                map.as_array().expect("a list").iter().map(|entry| &entry["value"]).eq(NAMES)
+            });
+            eventually("all know the ban", || agent.get("/v1/bans")[0]["name"] == "stranger");
+        }
+    }
+}
+
+/// Runs a command of the present release against an agent.
+pub(crate) fn run(agent: &Agent, arguments: &str) -> Output {
+    let mut command = Command::new(program());
+    command.args(arguments.split(' ')).args(["--agent", &agent.api()]);
+    command.output().expect("the program runs")
+}
+
+/// A member that stops and starts again has left, and never failed.
+fn no_false_failure(agent: &Agent) {
+    let failed: Vec<_> =
+        agent.events().into_iter().filter(|(_, event, _)| event == "failed").collect();
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+/// The binary of a release: the path in `HEADCOUNT_OLDER` that contains its commit, or the one in the cache.
+/// Without either, reports that the test is skipped.
+pub(crate) fn older(release: &str) -> Option<PathBuf> {
+    let (_, commit) = RELEASES.into_iter().find(|it| it.0 == release).expect("a release");
+    let named = std::env::var("HEADCOUNT_OLDER").unwrap_or_default();
+    let mut paths = named.split(':').filter(|path| !path.is_empty());
+    for path in paths.clone() {
+        let is_known = RELEASES.iter().any(|(_, commit)| path.contains(commit));
+        assert!(is_known, "each path in HEADCOUNT_OLDER needs a commit of {RELEASES:?}: {path}");
+    }
+    let cached = || Some(std::env::home_dir()?.join(".cache/headcount").join(commit));
+    let path = paths.find(|path| path.contains(commit)).map(PathBuf::from);
+    let path = path.or_else(|| cached().filter(|path| path.exists()));
+    if path.is_none() {
+        skip(format!("the binary of release {release} (run tests/released/build)"));
+    }
+    path
+}
+
+/// `mixed` runs when only the first voter is upgraded. Returns the cluster after the rollback.
+fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> Cluster {
+    // A build may take long.
+    let present = program();
+    let version = Command::new(older).arg("-V").output().expect("the program runs").stdout;
+    // Releases up to 0.1.2 all print 0.1.0. They report neither their release nor whether they have caught up.
+    let version = String::from_utf8(version).expect("text");
+    let release = version.trim().strip_prefix("headcount ").filter(|it| *it != "0.1.0");
+    let mut cluster = Cluster::start(older, port);
+    cluster.check();
+    for program in [present, older] {
+        for index in 0..NAMES.len() {
+            cluster.replace(index, program);
+            let agent = &cluster.agents[index];
+            let waited = run(agent, "wait --caught-up --timeout 4m");
+            assert_eq!(
+                waited.status.code(),
+                Some(if program == present || release.is_some() { 0 } else { 2 }),
+                "{waited:?}"
+            );
+            cluster.check();
+            if program == present && index == 0 {
+                eventually("doctor mentions both releases", || {
+                    let doctor = run(&cluster.agents[0], "doctor");
+                    let text = String::from_utf8_lossy(&doctor.stdout).replace("\n  ", " ");
+                    let release = release.unwrap_or("0.1.2 or older");
+                    text.contains(&format!("different releases: {release} on n2"))
+                });
+                mixed(&cluster);
+            }
+        }
+    }
+    cluster.agents.iter().for_each(no_false_failure);
+    cluster
+}
+
+fn upgrade_and_roll_back_with_a_value(release: &str, port: u16) {
+    let Some(older) = older(release) else { return };
+    let cluster = upgrade_and_roll_back(&older, port, |cluster| {
+        eventually("the voters store a value", || cluster.value(&["v"]).status.success());
+    });
+    eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
+}
+
+#[test]
+fn a_running_cluster_of_0_1_9_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.9", 27_959);
+}

@@ -407,36 +407,52 @@ fn an_advertised_name_means_ipv6_only_on_a_host_with_ipv6() {
     });
 }
 
+fn start_without_route(host: &Host, name: &str, sockets: &TempDir) -> Agent {
+    host.shell("ip route delete default");
+    let mut command = host.command(program());
+    command.args(["agent", "--plain", "--name", name, "--http", "off"]);
+    command.arg("--socket").arg(sockets.path().join(name));
+    Agent::spawn(name, command)
+}
+
+/// Returns the HTTP status.
+fn join(agent: &Agent, seed: &str) -> u16 {
+    request(&agent.api(), "POST", "/v1/join", &json!({ "seeds": [seed] }).to_string()).0
+}
+
 #[test]
 fn agents_without_a_default_route_leave_loopback_when_they_join() {
     check("agents_without_a_default_route_leave_loopback_when_they_join", |net| {
         let hosts = net.hosts([("one", "10.99.0.1"), ("two", "10.99.0.2"), ("three", OLD)]);
         let sockets = tempfile::tempdir().expect("a directory");
-        let peers = [(0, "a"), (1, "b")].map(|(at, name)| {
-            hosts[at].shell("ip route delete default");
-            let mut command = hosts[at].command(program());
-            command.args(["agent", "--plain", "--name", name, "--http", "off"]);
-            command.arg("--socket").arg(sockets.path().join(name));
-            Agent::spawn(name, command)
-        });
+        let peers =
+            [(0, "a"), (1, "b")].map(|(at, name)| start_without_route(&hosts[at], name, &sockets));
         let site = Site { peers, hosts, sockets };
 
         // A failed join over another interface must not decide the address.
         site.hosts[1]
             .shell("ip link add spare up type bridge; ip address add 10.98.0.1/24 dev spare");
-        let join = |seed: &str| {
-            request(
-                &site.peers[1].api(),
-                "POST",
-                "/v1/join",
-                &format!(r#"{{"seeds": ["{seed}"]}}"#),
-            )
-            .0
-        };
-        join("10.98.0.1:9");
-        assert_eq!(join("10.99.0.1"), 200);
+        join(&site.peers[1], "10.98.0.1:9");
+        assert_eq!(site.peers[1].members()[0].2, "127.0.0.1:7946");
+        assert_eq!(join(&site.peers[1], "10.99.0.1"), 200);
         assert!(site.peers[1].get("/v1/members").to_string().contains("10.99.0.2:"));
         site.await_member("a", "10.99.0.1");
         site.await_member("b", "10.99.0.2");
+
+        // The members' network counts, and not that of the target.
+        site.hosts[0].shell("ip address add 10.97.0.1/24 dev eth0");
+        site.hosts[2].shell("ip address add 10.97.0.3/24 dev eth0");
+        let third = start_without_route(&site.hosts[2], "c", &site.sockets);
+        assert_eq!(join(&third, "10.97.0.1"), 200);
+        site.await_member("c", OLD);
+        assert!(!third.log().contains("to 10.97.0.3"), "{}", third.log());
+
+        // A configured address stays.
+        let mut command = site.hosts[2].command(program());
+        command.args(["agent", "--plain", "--name", "d", "--bind", ":7001", "--http", "off"]);
+        command.args(["--advertise", OLD, "--socket"]).arg(site.sockets.path().join("d"));
+        let fixed = Agent::spawn("d", command);
+        assert_eq!(join(&fixed, "10.97.0.1"), 200);
+        assert!(!fixed.get("/v1/members").to_string().contains("10.97.0.3"));
     });
 }

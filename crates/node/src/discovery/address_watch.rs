@@ -99,9 +99,7 @@ impl AddressWatch {
         let has_waited = |since: Instant| now >= since + engine.config().detection_time;
         let next = next.filter(|_| self.detour_since.is_none_or(has_waited));
 
-        let has_answer = || engine.table().live().any(|member| engine.has_answered(member.id()));
-        let is_join_confirmed = self.origin == Origin::NoRoute && self.was_on_host && has_answer();
-        if next.is_some() || is_join_confirmed {
+        if next.is_some() {
             self.was_on_host = true;
             match &self.origin {
                 Origin::NoRoute => self.origin = Origin::Route,
@@ -115,19 +113,20 @@ impl AddressWatch {
         next
     }
 
-    /// The address that the node must move to before it joins through `seed`, if it has found no route so far. The
-    /// join may fail, so the choice is final only once a member has answered.
-    pub(crate) fn before_join(&mut self, seed: SocketAddr, engine: &Engine) -> Option<SocketAddr> {
-        if self.origin != Origin::NoRoute {
+    /// The address that a node without a route must move to after `seed` has admitted it. The members' addresses show no
+    /// route if they are on loopback too.
+    pub(crate) fn after_join(&mut self, seed: SocketAddr, engine: &Engine) -> Option<SocketAddr> {
+        let present = engine.table().own_attributes().address;
+        if self.origin != Origin::NoRoute || self.by_routes(present, engine).is_some() {
             return None;
         }
         let source = advertise::usable_source(self.bound, seed).filter(|ip| is_routable(*ip))?;
-        let present = engine.table().own_attributes().address;
         let address = SocketAddr::new(source, present.port());
 
+        self.origin = Origin::Route;
         self.was_on_host = true;
         self.problem.set(self.problem_at(address));
-        (address != present).then_some(address)
+        Some(address)
     }
 
     /// A local address from which a member or a seed is reached, unless the present address is one of them.

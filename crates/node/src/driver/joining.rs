@@ -59,7 +59,7 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    pub(super) fn move_to(&mut self, now: Time, address: SocketAddr) {
+    fn move_to(&mut self, now: Time, address: SocketAddr) {
         let old = self.engine.table().own_attributes().address;
         match self.engine.set_address(now, address) {
             Ok(()) => {
@@ -73,6 +73,27 @@ impl<T: Transport> Driver<T> {
                 tracing::info!(target: LOG_TARGET, %address, "this node cannot move to {address}: {error}")
             }
         }
+    }
+
+    /// Joins through `seed` again if its answer is not final. Returns true if the attempt goes on.
+    pub(super) fn retry_join(
+        &mut self,
+        seed: SocketAddr,
+        answer: &Result<usize, SeedError>,
+    ) -> bool {
+        let now = self.clock.now();
+        match answer {
+            Err(SeedError::Myself) if self.join_attempts.retries_after_reaching_self(seed) => {}
+            Err(_) => return false,
+            // A seed that advertises loopback can learn the new address only from another join.
+            Ok(_) => match self.address_watch.after_join(seed, &self.engine) {
+                Some(address) => self.move_to(now, address),
+                None => return false,
+            },
+        }
+        self.engine.join(now, seed);
+        self.open_streams(now);
+        true
     }
 
     pub(super) fn handle_seed_answer(

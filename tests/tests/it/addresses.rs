@@ -382,6 +382,29 @@ fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
 }
 
 #[test]
+fn an_advertised_name_moves_to_its_ipv6_address_when_the_host_gets_it() {
+    check("an_advertised_name_moves_to_its_ipv6_address_when_the_host_gets_it", |net| {
+        let site = Site::new(net, &[]);
+        let host = &site.hosts[2];
+        host.shell(
+            "printf '10.99.0.3 c.test\\nfd00::3 c.test\\n' >/run/hosts
+             mount --bind /run/hosts /etc/hosts",
+        );
+        let mut command = host.command(program());
+        command.args(["agent", "--plain", "--name", "c", "--period", "200ms", "--http", "off"]);
+        command.args(["--advertise", "c.test", "--seed", "10.99.0.1"]).env("RESOLV_MULTI", "on");
+        command.arg("--socket").arg(site.sockets.path().join("c"));
+        let _agent = Agent::spawn("c", command);
+        site.await_member("c", OLD);
+
+        for (host, number) in site.hosts.iter().zip(1..) {
+            host.shell(&format!("ip address add fd00::{number}/64 dev eth0 nodad"));
+        }
+        site.await_member("c", "[fd00::3]");
+    });
+}
+
+#[test]
 fn an_advertised_name_means_ipv6_only_on_a_host_with_ipv6() {
     check("an_advertised_name_means_ipv6_only_on_a_host_with_ipv6", |net| {
         let [host] = net.hosts([("three", OLD)]);

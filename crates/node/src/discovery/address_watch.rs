@@ -85,7 +85,12 @@ impl AddressWatch {
         let next = match self.origin.clone() {
             Origin::NoRoute => self.by_routes(address, engine),
             Origin::Route if is_doubtful && self.was_on_host => self.by_routes(address, engine),
-            Origin::Name(name) if is_lost => self.by_name(name, address).map(with_port),
+            Origin::NameWithoutIpv6 { ipv6, .. } if interfaces::is_present(ipv6) => {
+                Some(with_port(ipv6.ip()))
+            }
+            Origin::Name(name) | Origin::NameWithoutIpv6 { name, .. } if is_lost => {
+                self.by_name(name, address).map(with_port)
+            }
             Origin::Unmatched(network) => by_network(&network, None).map(with_port),
             Origin::Network(network) if is_doubtful => {
                 by_network(&network, Some(address.ip())).map(with_port)
@@ -103,6 +108,7 @@ impl AddressWatch {
             self.was_on_host = true;
             match &self.origin {
                 Origin::NoRoute => self.origin = Origin::Route,
+                Origin::NameWithoutIpv6 { name, .. } => self.origin = Origin::Name(name.clone()),
                 Origin::Unmatched(network) => self.origin = Origin::Network(network.clone()),
                 _ => {}
             }
@@ -184,7 +190,9 @@ impl AddressWatch {
                 "no other address has a route to the members, so check the host's network"
                     .to_owned()
             }
-            Origin::Name(name) => format!("restore it, or let {name:?} resolve to the new address"),
+            Origin::Name(name) | Origin::NameWithoutIpv6 { name, .. } => {
+                format!("restore it, or let {name:?} resolve to the new address")
+            }
             Origin::Network(network) | Origin::Unmatched(network) => {
                 format!("give this host an address that matches {network}")
             }

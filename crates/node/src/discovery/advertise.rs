@@ -29,6 +29,8 @@ pub(crate) enum Origin {
     Fixed,
     /// A configured host name.
     Name(String),
+    /// The IPv4 address of a configured host name, until the host gets the name's IPv6 address.
+    NameWithoutIpv6 { name: String, ipv6: SocketAddr },
     /// An address of the host in a configured subnet or on a configured interface.
     Network(Network),
     /// Loopback as a placeholder, because the host has no address in this network yet.
@@ -53,14 +55,10 @@ pub(crate) async fn choose(
     seeds: &[String],
 ) -> Result<(SocketAddr, Origin), NodeError> {
     let invalid = |problem| NodeError::setting("advertise", setting.unwrap_or_default(), problem);
-    let listens_on_all = bound.ip().is_unspecified();
     let (chosen, port) = match setting.map(Advertised::parse).transpose().map_err(invalid)? {
         Some(Advertised::Network(network)) => (in_network(network, bound), None),
         Some(Advertised::Address(Address { host: Some(host), port })) => {
-            let may_change = listens_on_all && host.parse::<IpAddr>().is_err();
-            let origin = if may_change { Origin::Name(host.to_owned()) } else { Origin::Fixed };
-            let address = of_host(host, bound, !interfaces::is_ipv4_only()).await;
-            (address.map(|address| (address, origin, "it is configured".to_owned())), port)
+            (configured(host, bound).await, port)
         }
         Some(Advertised::Address(Address { host: None, port })) => {
             (Ok(automatic(bound, seeds).await), port)
@@ -90,6 +88,24 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
     })
 }
 
+async fn configured(host: &str, bound: SocketAddr) -> Result<Chosen, String> {
+    let address = of_host(host, bound, true).await?;
+    let reason = "it is configured".to_owned();
+    if !bound.ip().is_unspecified() || host.parse::<IpAddr>().is_ok() {
+        return Ok((address, Origin::Fixed, reason));
+    }
+
+    let name = host.to_owned();
+    if address.is_ipv6()
+        && interfaces::is_ipv4_only()
+        && let Ok(ipv4 @ SocketAddr::V4(_)) = of_host(host, bound, false).await
+    {
+        let reason = format!("{reason}, and this host has no IPv6 address");
+        return Ok((ipv4, Origin::NameWithoutIpv6 { name, ipv6: address }, reason));
+    }
+    Ok((address, Origin::Name(name), reason))
+}
+
 /// The address of a host name or an IP address, with the bound port. The error says what is wrong, and what to write.
 pub(crate) async fn of_host(
     host: &str,
@@ -101,7 +117,7 @@ pub(crate) async fn of_host(
     let found = found.map_err(|error| format!("does not resolve: {error}; {fix}"))?;
     // A dual-stack socket binds even on a host without IPv6.
     let names_ipv4 = found.iter().any(|address| address.is_ipv4() && !address.ip().is_loopback());
-    let prefers_ipv4 = bound.is_ipv4() || (bound.ip().is_unspecified() && !has_ipv6 && names_ipv4);
+    let prefers_ipv4 = bound.is_ipv4() || (!has_ipv6 && names_ipv4);
     let same_family = found.iter().find(|address| address.is_ipv4() == prefers_ipv4);
     let mut address = same_family.or(found.first()).copied();
     if address.is_some_and(|it| it.ip().is_loopback()) && !bound.ip().is_loopback() {

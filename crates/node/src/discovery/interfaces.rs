@@ -103,14 +103,8 @@ fn shares_prefix(one: IpAddr, other: IpAddr, bits: u32) -> bool {
 
 /// Whether the host says that it does not have this address. No datagram is sent.
 pub(crate) fn is_missing(address: SocketAddr) -> bool {
-    // A host may allow binding to any address (`ip_nonlocal_bind`). With IPv4, it still finds no route from a foreign
-    // one. With IPv6, it chooses the destination as the source only if it has that address (RFC 6724, section 5, rule 1).
-    let ip = address.ip();
-    let from = if ip.to_canonical().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { ip };
-    let source = UdpSocket::bind((from, 0))
-        .and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
-    match source {
-        Ok(source) => source.ip() != ip,
+    match is_own_source(address) {
+        Ok(is_own) => !is_own,
         Err(error) => matches!(
             error.kind(),
             ErrorKind::AddrNotAvailable
@@ -118,6 +112,21 @@ pub(crate) fn is_missing(address: SocketAddr) -> bool {
                 | ErrorKind::HostUnreachable
         ),
     }
+}
+
+/// Whether the host says that it has this address. After an error, an address may be neither present nor missing.
+pub(crate) fn is_present(address: SocketAddr) -> bool {
+    is_own_source(address).unwrap_or(false)
+}
+
+fn is_own_source(address: SocketAddr) -> io::Result<bool> {
+    // A host may allow binding to any address (`ip_nonlocal_bind`). With IPv4, it still finds no route from a foreign
+    // one. With IPv6, it chooses the destination as the source only if it has that address (RFC 6724, section 5, rule 1).
+    let ip = address.ip();
+    let from = if ip.to_canonical().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { ip };
+    let socket = UdpSocket::bind((from, 0))?;
+    socket.connect(address)?;
+    Ok(socket.local_addr()?.ip() == ip)
 }
 
 /// A host without a DHCP lease may give itself a link-local address.

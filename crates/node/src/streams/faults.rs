@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_heartbeat::LinkCondition;
 use headcount_state::{MemberId, Status, rough_duration};
-use headcount_swim::{Engine, StreamEnd};
+use headcount_swim::Engine;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::problem::{Problem, ProblemKind, ProblemReporter};
-use crate::rpc::request::describe;
 use crate::transport::meter::{Meter, PACKET_BYTES};
 
 /// The faults of at most this many addresses are remembered.
@@ -22,9 +20,6 @@ const LASTING_PERIODS: u32 = 15;
 
 /// A fault is over when no stream has failed for this many stream timeouts.
 const QUIET_TIMEOUTS: u32 = 3;
-
-/// With round trips below this, the two that open a connection fit into the shortest dial timeout.
-const FAST_ROUND_TRIP: Duration = Duration::from_millis(500);
 
 /// What became of a stream that this node opened.
 #[derive(Debug)]
@@ -67,8 +62,6 @@ pub(crate) struct StreamFaults {
 struct Fault {
     member: MemberId,
     latest: Outcome,
-    /// The link to the member at the latest failure, if this node has measured it.
-    link: Option<LinkCondition>,
     count: u32,
     since: Instant,
     last: Instant,
@@ -101,9 +94,7 @@ impl StreamFaults {
         let Some(member) = heard.find(|id| engine.table().peer_address(*id) == Some(to)) else {
             return;
         };
-        let link = engine.link(member, clock.now()).map(|link| link.condition);
-        let new =
-            Fault { member, latest: outcome, link, count: 1, since: began, last: Instant::now() };
+        let new = Fault { member, latest: outcome, count: 1, since: began, last: Instant::now() };
         let has_room = self.faults.len() < ADDRESSES_MAX;
         match self.faults.get_mut(&to) {
             // One outage, or one pause of this process, ends all streams that are open.
@@ -157,7 +148,11 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
             format!(
                 "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}"
             ),
-            remedy_to_connect(address.port(), reason, fault.link),
+            format!(
+                "check that firewalls let TCP reach port {}, or large values and calls do not arrive; a very slow \
+                 link also causes timeouts",
+                address.port()
+            ),
         ),
         _ => Problem::public(
             ProblemKind::Mtu,
@@ -168,23 +163,6 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
             "lower the MTU of the hosts' interfaces, or let ICMP \"packet too big\" messages pass",
         ),
     }
-}
-
-/// A timeout points to a closed port only on a link that is known to be fast.
-fn remedy_to_connect(port: u16, reason: &str, link: Option<LinkCondition>) -> String {
-    // The measured round trip follows a sudden delay slowly. Until then, the late pings count as lost.
-    let is_fast = |link: LinkCondition| {
-        link.loss == 0.0 && link.timeout().is_some_and(|it| it < FAST_ROUND_TRIP)
-    };
-    // A firewall may also reject with "No route to host" or another error of the system.
-    let is_rejected = reason == describe(StreamEnd::Refused) || reason.contains("(os error");
-    if is_rejected || link.is_some_and(is_fast) {
-        return format!("open port {port} for TCP, or large values and calls do not arrive");
-    }
-    format!(
-        "the link may be too slow to connect in time, so measure its delay; if it is fast, check that firewalls let \
-         TCP reach port {port}"
-    )
 }
 
 #[cfg(test)]
@@ -261,22 +239,13 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_port_is_called_closed_only_if_it_refuses_or_the_link_is_fast() {
-        let link = |latency, loss| {
-            Some(LinkCondition { latency: Some(latency), loss, ..Default::default() })
-        };
-        let refused = describe(StreamEnd::Refused);
-        for (reason, link, is_closed) in [
-            ("timeout", link(SECOND / 100, 0.0), true),
-            ("timeout", link(SECOND / 100, 0.1), false),
-            ("timeout", link(SECOND * 3, 0.0), false),
-            ("timeout", None, false),
-            (&std::io::Error::from_raw_os_error(113).to_string(), None, true),
-            (refused.as_str(), link(SECOND, 0.1), true),
-        ] {
-            let remedy = remedy_to_connect(7, reason, link);
-            assert_eq!(remedy.starts_with("open port 7"), is_closed, "{reason}, {link:?}");
-        }
+    #[tokio::test(start_paused = true)]
+    async fn the_remedy_for_failed_connections_names_firewalls_and_then_a_slow_link() {
+        let problem = problem_after(1, &[(0, 3, CLOSED), (3, 15, CLOSED)], 0).await.unwrap();
+        let text = problem.to_string();
+        assert!(
+            text.split_once("firewalls").is_some_and(|it| it.1.contains("slow link")),
+            "{text}"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! The peers that no rule of a watcher may hold: they have left, or are forgotten, evicted or proven dead.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use headcount::view::{MemberView, View};
 
@@ -11,6 +12,7 @@ use crate::api::absent::{Absence, AbsentPeers};
 use crate::show::state::State;
 
 /// Empty for agents up to release 0.1.9.
+#[derive(Default)]
 pub(super) struct EndedPeers(BTreeSet<String>);
 
 impl EndedPeers {
@@ -21,8 +23,7 @@ impl EndedPeers {
             false => &[Absence::Removed],
         };
         // The members and the absent peers are not read at the same instant.
-        let is_live = |name| find(view, name).is_some_and(|it| State::of(it).is_live());
-        EndedPeers(absent.names(reasons).filter(|name| !is_live(*name)).cloned().collect())
+        EndedPeers(absent.names(reasons).filter(|name| !is_live(view, name)).cloned().collect())
     }
 
     pub(super) fn names(&self) -> &BTreeSet<String> {
@@ -34,18 +35,45 @@ impl EndedPeers {
         self.0.contains(&member.name)
             || member.tags.get(SESSION_TAG).is_some_and(|agent| self.0.contains(agent))
     }
+}
 
-    /// The `last` selection without these peers, if it holds any. Only their status is taken from the `untrusted` view.
-    pub(super) fn remove_from(&self, last: &Selection, untrusted: &View) -> Option<Selection> {
-        // `--status left` selects a member because it has ended.
-        let is_held = |it: &MemberView| self.contains(it) && it.status != "left";
-        if !last.members.values().any(|member| is_held(&member.view)) {
+fn is_live(view: &View, name: &str) -> bool {
+    find(view, name).is_some_and(|member| State::of(member).is_live())
+}
+
+/// The selection of the last trusted view, which a watcher keeps while it distrusts its agent.
+pub(super) struct KeptSelection {
+    trusted: Arc<Selection>,
+    /// The peers that have ended since then, and are not back. The agent names an ended peer only for a while.
+    ended: EndedPeers,
+}
+
+impl KeptSelection {
+    pub(super) fn new(trusted: Arc<Selection>) -> KeptSelection {
+        KeptSelection { trusted, ended: EndedPeers::default() }
+    }
+
+    /// The selection without the ended peers, if those have changed. Only their status is taken from the `untrusted` view.
+    pub(super) fn update(&mut self, ended: &EndedPeers, untrusted: &View) -> Option<Selection> {
+        let was_known = |name: &str| {
+            self.trusted.members.contains_key(name) || find(&self.trusted.view, name).is_some()
+        };
+        let names = self
+            .ended
+            .0
+            .union(&ended.0)
+            .filter(|name| was_known(name) && !is_live(untrusted, name));
+        let names = BTreeSet::from_iter(names.cloned());
+        if names == self.ended.0 {
             return None;
         }
+        self.ended = EndedPeers(names);
 
-        let mut selection = last.clone();
+        // `--status left` selects a member because it has ended.
+        let is_held = |it: &MemberView| self.ended.contains(it) && it.status != "left";
+        let mut selection = Selection::clone(&self.trusted);
         selection.members.retain(|_, member| !is_held(&member.view));
-        let records = last.view.members.iter().filter_map(|member| match is_held(member) {
+        let records = self.trusted.view.members.iter().filter_map(|member| match is_held(member) {
             true => find(untrusted, &member.name).filter(|it| !State::of(it).is_live()),
             false => Some(member),
         });
@@ -91,10 +119,23 @@ mod tests {
         let untrusted = view(vec![member("a", "failed"), member("b", "left")]);
         let ended = EndedPeers::new(&absent(), &untrusted, false);
 
-        let next = ended.remove_from(&last, &untrusted).unwrap();
+        let mut kept = KeptSelection::new(Arc::new(last.clone()));
+        let next = kept.update(&ended, &untrusted).unwrap();
         let removed = next.difference_from(&last.members).removed;
         let removed = Vec::from_iter(removed.iter().map(|it| (&*it.view.name, &*it.view.status)));
         assert_eq!(removed, [("a", "failed"), ("b", "left"), ("job", "forgotten")]);
-        assert!(ended.remove_from(&next, &untrusted).is_none());
+        assert!(kept.update(&ended, &untrusted).is_none());
+    }
+
+    #[test]
+    fn an_ended_peer_returns_to_the_kept_selection_only_when_it_is_live() {
+        let last = select(["a", "b", "c"].map(|name| member(name, "alive")).to_vec());
+        let mut kept = KeptSelection::new(Arc::new(last));
+        let empty = view(vec![]);
+        kept.update(&EndedPeers::new(&absent(), &empty, false), &empty);
+
+        let untrusted = view(vec![member("b", "alive"), member("new", "alive")]);
+        let next = kept.update(&EndedPeers::default(), &untrusted).unwrap();
+        assert_eq!(Vec::from_iter(next.members.keys()), ["b", "c"]);
     }
 }

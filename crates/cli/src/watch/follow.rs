@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::alone::{self, KeptPeers};
-use super::ended::EndedPeers;
+use super::ended::{EndedPeers, KeptSelection};
 use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
@@ -88,6 +88,7 @@ async fn read_views(
         (Trust::new(selector.unreachable_as_failed), FailOpen::default());
     let mut views = RecentViews::default();
     let (mut kept_peers, mut keeping) = (KeptPeers::default(), Condition::default());
+    let mut kept_selection: Option<KeptSelection> = None;
     loop {
         let begun = Instant::now();
         let mut needed = handled.borrow().clone();
@@ -110,11 +111,9 @@ async fn read_views(
                 ));
             }
             trust.check(view, begun).inspect_err(|_| {
-                sender.send_if_modified(|latest| {
-                    let rest =
-                        latest.as_ref().and_then(|it| ended.remove_from(&it.selection, view));
-                    rest.is_some_and(|selection| replace(latest, selection, begun))
-                });
+                if let Some(rest) = kept_selection.as_mut().and_then(|it| it.update(ended, view)) {
+                    sender.send_if_modified(|latest| replace(latest, Arc::new(rest), begun));
+                }
             })?;
             Ok(read)
         });
@@ -133,6 +132,8 @@ async fn read_views(
                 let exceptions = exceptions.unwrap_or_default();
                 report_addresses(&mut addresses, &selection.without_address);
                 report_exceptions(&mut holding, &mut failing, &exceptions);
+                let selection = Arc::new(selection);
+                kept_selection = Some(KeptSelection::new(selection.clone()));
                 sender.send_if_modified(|latest| replace(latest, selection, begun));
                 if exceptions.held.is_empty() && kept.is_empty() {
                     POLL_INTERVAL
@@ -201,10 +202,10 @@ async fn read_view(
 }
 
 /// Returns whether the selection has changed.
-fn replace(latest: &mut Option<Latest>, selection: Selection, read_at: Instant) -> bool {
+fn replace(latest: &mut Option<Latest>, selection: Arc<Selection>, read_at: Instant) -> bool {
     let same = latest.take().filter(|old| old.selection.is_equivalent(&selection));
     let changed_at = same.as_ref().map_or(read_at, |old| old.changed_at);
-    *latest = Some(Latest { selection: Arc::new(selection), changed_at });
+    *latest = Some(Latest { selection, changed_at });
     same.is_none()
 }
 

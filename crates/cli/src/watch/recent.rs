@@ -61,8 +61,8 @@ impl RecentViews {
     }
 }
 
-pub(super) fn find<'a>(view: &'a View, name: &String) -> Option<&'a MemberView> {
-    view.members.get(view.members.binary_search_by(|member| member.name.cmp(name)).ok()?)
+pub(super) fn find<'a>(view: &'a View, name: &str) -> Option<&'a MemberView> {
+    view.members.get(view.members.binary_search_by(|member| member.name.as_str().cmp(name)).ok()?)
 }
 
 #[cfg(test)]

@@ -236,7 +236,7 @@ impl Presence {
     pub(crate) fn tick(&mut self, now: Time, engine: &Engine) {
         self.join.tick(now);
         self.review(now, engine);
-        if matches!(self.contact, Contact::Ended { .. }) && self.is_ready() {
+        if self.is_ready() && self.refusals.needs_probes(now, engine, self.contact) {
             self.probe_failed_peers(engine);
         }
     }

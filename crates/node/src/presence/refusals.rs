@@ -4,6 +4,7 @@
 //! verdict, until the next ack of any host: a process that hangs may be killed later.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 use headcount_swim::{Detector, Engine, WillId};
@@ -13,6 +14,9 @@ use super::peers::Peers;
 
 /// A new peer gives its will within this many periods.
 const WILL_PERIODS: u32 = 2;
+
+/// Ports are probed for this long after the end of the contact or of a will. The engine's slow retries then take over.
+const PROBE_TIME: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
 pub(super) struct Refusals {
@@ -68,22 +72,51 @@ impl Refusals {
         peers: &Peers,
     ) -> impl Fn(MemberId) -> bool + use<'a> {
         let has_closed = |id| self.wills.get(&id).map(|will| will.is_closed_in_order);
-        let config = engine.config();
-        let uses_wills = self.takes_wills && config.detector == Detector::Observers;
-
         let without_will = match contact {
             // A node holds only about three wills, so their streams decide for the other peers too.
             Contact::Ended { .. } if !self.wills.is_empty() => {
                 peers.expected().all(|peer| has_closed(peer.saved.id()) != Some(false))
             }
-            // A process that crashes just after its start has given no will yet.
-            Contact::Ended { began, .. }
-                if uses_wills && engine.host_acked() < began + config.period * WILL_PERIODS =>
-            {
-                true
-            }
+            Contact::Ended { began, .. } if self.ended_before_wills(engine, began) => true,
             _ => engine.trusts_refusals(),
         };
         move |id| has_closed(id).unwrap_or(without_will)
+    }
+
+    /// Whether to probe the ports of failed peers. Without wills, a probe would only get a firewall's refusal sooner.
+    pub(super) fn needs_probes(&self, now: Time, engine: &Engine, contact: Contact) -> bool {
+        let Contact::Ended { began, at } = contact else { return false };
+        let latest_end = self.wills.values().filter_map(|will| will.ended).fold(at, Time::max);
+        (!self.wills.is_empty() || self.ended_before_wills(engine, began))
+            && now < latest_end + PROBE_TIME
+    }
+
+    /// A process that crashes just after the contact `began` has given no will yet.
+    fn ended_before_wills(&self, engine: &Engine, began: Time) -> bool {
+        let config = engine.config();
+        let uses_wills = self.takes_wills && config.detector == Detector::Observers;
+        uses_wills && engine.host_acked() < began + config.period * WILL_PERIODS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::publisher::tests::engine_with_peers;
+
+    #[test]
+    fn ports_are_probed_only_with_wills_and_for_two_minutes() {
+        let engine = engine_with_peers(1, Time::ZERO);
+        let contact = Contact::Ended { began: Time::ZERO, at: Time::ZERO };
+        for (takes_wills, seconds, expected) in
+            [(true, 119, true), (true, 120, false), (false, 0, false)]
+        {
+            let now = Time::ZERO + Duration::from_secs(seconds);
+            assert_eq!(
+                Refusals::new(takes_wills).needs_probes(now, &engine, contact),
+                expected,
+                "{seconds}"
+            );
+        }
     }
 }

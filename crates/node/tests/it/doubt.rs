@@ -140,6 +140,7 @@ async fn each_state_has_its_doubt_and_its_keys() {
         // The refusals may come from a firewall.
         ("peers wait cut wait kill-b kill-c heal wait", alone),
         ("peers wait leave-b freeze-c wait kill-c wait", sole),
+        ("peers wait leave-b freeze-c hours kill-c wait", sole),
         ("peers wait evict wait", excluded),
         ("peers wait namesake wait", excluded),
     ] {

@@ -2,17 +2,22 @@
 
 use std::time::Duration;
 
+use headcount_state::Status;
 use headcount_swim::{Engine, Event, QuorumVerdict};
 use headcount_wire::Body;
 
-use crate::net::{Net, address, config, identity, name};
+use crate::net::{Net, address, config, datagram, identity, name};
 
 const SETTLE: Duration = Duration::from_secs(60);
 
 /// The nodes 1 to 3 are sessions of node 0. Further nodes are other hosts.
 fn agent_with_sessions(nodes: usize) -> Net {
+    with_sessions(nodes, 3)
+}
+
+fn with_sessions(nodes: usize, sessions: usize) -> Net {
     let mut net = Net::new(nodes, &config());
-    for node in 1..=3 {
+    for node in 1..=sessions {
         let mut own = identity(&name(node), address(node), 1_000, 100 + node as u64);
         own.tags.insert("session".to_owned(), name(0));
         net.engines[node] =
@@ -79,4 +84,40 @@ fn an_agent_with_only_sessions_keeps_joining_through_its_seed() {
     net.run(SETTLE);
     let attempts = net.events_at(0).filter(|it| matches!(it, Event::Seed { .. })).count();
     assert!(attempts >= 30, "{attempts} attempts in 60 periods");
+}
+
+#[test]
+fn the_acks_of_its_own_sessions_are_no_contact_for_an_agent() {
+    let mut net = cut_off_agent();
+    assert!(net.now.since(net.engine(0).host_acked()) >= SETTLE);
+}
+
+/// Gives the agent a datagram of this node that is no ack.
+fn hear(net: &mut Net, node: usize) {
+    let ping = Body::Ping { nonce: 1, target: None };
+    let cluster = config().cluster;
+    let (now, bytes) = (net.now, datagram(net.engine(node), cluster, &ping, &[]));
+    net.engine(0).receive(now, address(node), &bytes);
+}
+
+#[test]
+fn an_agent_gets_acks_from_a_host_that_it_hears_but_rarely_probes() {
+    let mut net = with_sessions(31, 29);
+    let period = config().period;
+    for _ in 0..200 {
+        hear(&mut net, 30);
+        net.run(period / 2);
+        assert!(net.now.since(net.engine(0).host_acked()) <= period * 7);
+    }
+}
+
+#[test]
+fn a_host_that_failed_after_the_last_ack_belongs_to_the_last_contact_although_another_is_heard() {
+    let mut net = agent_with_sessions(6);
+    net.streams_hang = true;
+    net.passes = Box::new(|from, to| (from <= 3) == (to <= 3));
+    assert!(net.run_until(net.now + SETTLE, |net| net.count(0, Status::Failed) == 1));
+    let live = (4..6).find(|host| net.status(0, *host) != Some(Status::Failed)).unwrap();
+    hear(&mut net, live);
+    assert_eq!(net.engine(0).hosts_of_last_contact().len(), 2);
 }

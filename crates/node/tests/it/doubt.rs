@@ -123,6 +123,7 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait cut kill-a start wait forget", sole),
         ("peers wait cut kill-a start wait heal wait wait", healthy),
         ("peers wait kill-a kill-b kill-c start wait", sole),
+        ("peers wait kill-a kill-b freeze-c start wait", alone),
         ("peers wait cut wait", alone),
         ("peers wait cut hours", alone),
         ("peers wait kill-a reject start wait heal cut kill-a start wait", alone),
@@ -437,6 +438,32 @@ async fn acks_that_come_too_late_for_the_detector_keep_the_contact() {
 }
 
 /// The problems that name the missed peers.
+#[tokio::test(start_paused = true)]
+async fn a_founder_expects_a_first_peer_that_is_cut_off_before_its_first_ack() {
+    let mut scene = Scene::after("wait", Detector::Observers).await;
+    let peer = scene.cluster.add("b", |_| Node::builder("testing").name("b")).await;
+    scene.cluster.delay(SECOND / 5, ["a", "b"], ["a", "b"]);
+    let node = scene.node();
+    let cut = async {
+        scene.cluster.until(|| node.members().live_len() == 2).await;
+        scene.cluster.cut(["a"], ["b"]);
+        assert_eq!(node.doubt(), None);
+        sleep(30 * SECOND).await;
+    };
+    _ = tokio::join!(peer.join([node.address()], 5 * SECOND), cut);
+    assert_eq!(owned_keys(node), [0, 64]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_has_refused_counts_as_removed_after_its_eviction() {
+    let scene =
+        Scene::after("peers wait kill-a kill-b kill-c start wait", Detector::Observers).await;
+    scene.node().evict("b", 60 * SECOND, "test").await.unwrap();
+    sleep(2 * SECOND).await;
+    let absent = scene.node().absent_peers();
+    assert_eq!((absent["b"], absent["c"]), ("removed", "refused"));
+}
+
 fn problems_of_doubt(node: &Node) -> Vec<String> {
     let mut problems = node.problems();
     problems.retain(|problem| ["alone", "old_peers_silent"].contains(&&*problem.kind));

@@ -191,4 +191,9 @@ fn a_seed_that_is_only_a_number_is_refused_unless_there_is_another() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--seed", "7001", "--seed", &a.gossip]);
     assert!(problem(&b, "seed_unresolved").contains("127.0.0.1:7001"));
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, &a.gossip).unwrap();
+    let c = Agent::start("c", &["--seed", "7001", "--seed-file", file.path().to_str().unwrap()]);
+    eventually("c has joined", || c.members().len() == 3);
 }

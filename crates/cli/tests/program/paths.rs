@@ -102,6 +102,16 @@ fn a_target_keeps_the_owner_that_its_link_needs_at_the_next_start() {
         eventually("it is written", || fs::metadata(&target).unwrap().len() > 0);
         assert_eq!(fs::metadata(&target).unwrap().uid(), USER, "{flag}");
     }
+
+    let voter = Voter::start();
+    let (_root, link, target) = foreign_link(0, 0, 0o755);
+    fs::write(&target, "").unwrap();
+    lchown(&target, Some(USER), None).unwrap();
+    let _lead = Running(
+        Command::new(program()).args(words(&lead(&voter.agent))).arg(link).spawn().unwrap(),
+    );
+    eventually("it is written", || fs::metadata(&target).unwrap().len() > 0);
+    assert_eq!(fs::metadata(&target).unwrap().uid(), USER, "lead");
 }
 
 #[test]

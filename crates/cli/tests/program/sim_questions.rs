@@ -197,4 +197,8 @@ fn a_deploy_names_the_nodes_that_it_skips() {
     let expected = "faults[0], a deploy, skipped nodes that were not running: n1, n2, n3";
     assert_prints("rolling-deploy", &settings, 0, expected);
     assert!(!run("rolling-deploy", &settings[..3], 0).contains("skipped nodes"));
+
+    let with_crash = faults.replace(']', ", { kind = 'crash', at = '30s', nodes = ['n3'] }]");
+    let settings = ["nodes=4", "expect={}", &with_crash, "start.interval=5s"];
+    assert_prints("rolling-deploy", &settings, 0, expected);
 }

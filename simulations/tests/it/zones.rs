@@ -162,6 +162,13 @@ fn assert_zone_avoids_host(host: usize, zone: usize) {
     let zone = Vec::from_iter((zone..30).step_by(3));
     let cuts = vec![(vec![host], zone.clone()), (zone, vec![host])];
     let mut run = Run::new(30, &cut_faults(&cuts, 20, 110), 1);
+    let versions_at = |run: &mut Run, at_s| {
+        run.avoided_at(at_s);
+        let own = |node| Some(run.simulation.engine(node)?.table().own_attributes().version);
+        Vec::from_iter((0..30).map(own))
+    };
+    let settled = versions_at(&mut run, 80);
+    assert!(versions_at(&mut run, 108) == settled, "reports keep changing\n{}", run.replay);
     run.assert_avoids(109, &broken_links(&cuts));
     run.assert_avoids(140, &[].into());
     assert_eq!(run.reported(EventKind::Failed, 0), [].into(), "{}", run.replay);

@@ -479,3 +479,19 @@ fn agents_without_a_default_route_leave_loopback_when_they_join() {
         assert!(!fixed.get("/v1/members").to_string().contains("10.97.0.3"));
     });
 }
+
+#[test]
+fn a_join_within_the_host_does_not_decide_the_address() {
+    check("a_join_within_the_host_does_not_decide_the_address", |net| {
+        let [host] = net.hosts([("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let agent = start_without_route(&host, "a", &sockets);
+        let mut command = host.command(program());
+        command.args(["agent", "--plain", "--name", "b", "--bind", ":7001", "--http", "off"]);
+        command.arg("--socket").arg(sockets.path().join("b"));
+        let _target = Agent::spawn("b", command);
+
+        assert_eq!(join(&agent, &format!("{OLD}:7001")), 200);
+        assert_eq!(agent.members()[0].2, "127.0.0.1:7946");
+    });
+}

@@ -126,7 +126,8 @@ impl AddressWatch {
         if self.origin != Origin::NoRoute || self.by_routes(present, engine).is_some() {
             return None;
         }
-        let source = advertise::usable_source(self.bound, seed).filter(|ip| is_routable(*ip))?;
+        let leads_to_other_host = |source: &IpAddr| is_routable(*source) && *source != seed.ip();
+        let source = advertise::usable_source(self.bound, seed).filter(leads_to_other_host)?;
         let address = SocketAddr::new(source, present.port());
 
         self.origin = Origin::Route;

@@ -162,8 +162,8 @@ fn assert_zone_avoids_host(host: usize, zone: usize) {
     let zone = Vec::from_iter((zone..30).step_by(3));
     let cuts = vec![(vec![host], zone.clone()), (zone, vec![host])];
     let mut run = Run::new(30, &cut_faults(&cuts, 20, 110), 1);
-    let versions_at = |run: &mut Run, at_s| {
-        run.avoided_at(at_s);
+    let versions_at = |run: &mut Run, at_s: u64| {
+        run.simulation.run_until(Time::from_millis(at_s * 1_000));
         let own = |node| Some(run.simulation.engine(node)?.table().own_attributes().version);
         Vec::from_iter((0..30).map(own))
     };

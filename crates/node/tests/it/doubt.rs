@@ -437,7 +437,6 @@ async fn acks_that_come_too_late_for_the_detector_keep_the_contact() {
     }
 }
 
-/// The problems that name the missed peers.
 #[tokio::test(start_paused = true)]
 async fn a_founder_expects_a_first_peer_that_is_cut_off_before_its_first_ack() {
     let mut scene = Scene::after("wait", Detector::Observers).await;
@@ -464,6 +463,7 @@ async fn a_peer_that_has_refused_counts_as_removed_after_its_eviction() {
     assert_eq!((absent["b"], absent["c"]), ("removed", "refused"));
 }
 
+/// The problems that name the missed peers.
 fn problems_of_doubt(node: &Node) -> Vec<String> {
     let mut problems = node.problems();
     problems.retain(|problem| ["alone", "old_peers_silent"].contains(&&*problem.kind));

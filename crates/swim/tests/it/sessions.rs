@@ -92,7 +92,7 @@ fn the_acks_of_its_own_sessions_are_no_contact_for_an_agent() {
     assert!(net.now.since(net.engine(0).host_acked()) >= SETTLE);
 }
 
-/// Gives the agent a datagram of this node that is no ack.
+/// Delivers a ping from `node`, so that the agent hears the node without getting an ack.
 fn hear(net: &mut Net, node: usize) {
     let ping = Body::Ping { nonce: 1, target: None };
     let cluster = config().cluster;

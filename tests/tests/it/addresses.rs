@@ -491,7 +491,11 @@ fn a_join_within_the_host_does_not_decide_the_address() {
         command.arg("--socket").arg(sockets.path().join("b"));
         let _target = Agent::spawn("b", command);
 
-        assert_eq!(join(&agent, &format!("{OLD}:7001")), 200);
-        assert_eq!(agent.members()[0].2, "127.0.0.1:7946");
+        // Linux reaches a secondary address from the primary one.
+        host.shell(&format!("ip address add {NEW}/24 dev eth0"));
+        for ip in [OLD, NEW] {
+            assert_eq!(join(&agent, &format!("{ip}:7001")), 200);
+            assert_eq!(agent.members()[0].2, "127.0.0.1:7946", "after a join through {ip}");
+        }
     });
 }

@@ -126,8 +126,11 @@ impl AddressWatch {
         if self.origin != Origin::NoRoute || self.by_routes(present, engine).is_some() {
             return None;
         }
-        let leads_to_other_host = |source: &IpAddr| is_routable(*source) && *source != seed.ip();
-        let source = advertise::usable_source(self.bound, seed).filter(leads_to_other_host)?;
+        // The route to a seed on this host does not show where the other hosts are.
+        if interfaces::is_present(seed) {
+            return None;
+        }
+        let source = advertise::usable_source(self.bound, seed).filter(|ip| is_routable(*ip))?;
         let address = SocketAddr::new(source, present.port());
 
         self.origin = Origin::Route;

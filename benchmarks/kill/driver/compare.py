@@ -34,9 +34,9 @@ were not measured.
 Idle CPU time varies with the machine, so compare figures only within one run. A Headcount node has more timers than a
 kinship node, and wakes more often.
 
-For the published table, each system had its own command (`--systems NAME`), and three commands ran side by side: first
-the libraries, and then the agents beside memberlist. For the last two rows (`--rows return`), all five ran at once on a
-busy machine.
+For the published tables, each system had its own command (`--systems NAME`). The six commands started 10 s apart, and
+ran side by side on an otherwise idle machine. Steps 6 (`--rows stall --rounds 1 --stalls 10`) and 8 (`--rows return`)
+had their own commands, which ran side by side on a busy machine.
 """
 
 import asyncio

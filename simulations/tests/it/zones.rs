@@ -164,8 +164,8 @@ fn assert_zone_avoids_host(host: usize, zone: usize) {
     let mut run = Run::new(30, &cut_faults(&cuts, 20, 110), 1);
     let versions_at = |run: &mut Run, at_s: u64| {
         run.simulation.run_until(Time::from_millis(at_s * 1_000));
-        let own = |node| Some(run.simulation.engine(node)?.table().own_attributes().version);
-        Vec::from_iter((0..30).map(own))
+        let engines = (0..30).map(|node| run.simulation.engine(node).expect("a running node"));
+        Vec::from_iter(engines.map(|engine| engine.table().own_attributes().version))
     };
     let settled = versions_at(&mut run, 80);
     assert!(versions_at(&mut run, 108) == settled, "reports keep changing\n{}", run.replay);

@@ -119,5 +119,8 @@ fn a_host_that_failed_after_the_last_ack_belongs_to_the_last_contact_although_an
     assert!(net.run_until(net.now + SETTLE, |net| net.count(0, Status::Failed) == 1));
     let live = (4..6).find(|host| net.status(0, *host) != Some(Status::Failed)).unwrap();
     hear(&mut net, live);
-    assert_eq!(net.engine(0).hosts_of_last_contact().len(), 2);
+    let hosts = net.engine(0).hosts_of_last_contact();
+    let mut addresses = Vec::from_iter(hosts.into_iter().map(|(_, address)| address));
+    addresses.sort();
+    assert_eq!(addresses, [address(4), address(5)]);
 }

@@ -190,4 +190,7 @@ upgrades! {
     from_0_1_9_with_the_seeds_last_and_no_state_files: "0.1.9", Last, false;
     from_0_1_9_with_the_seeds_first_and_state_files: "0.1.9", First, true;
     from_0_1_9_with_the_seeds_together: "0.1.9", Together, false;
+    from_0_1_10_with_the_seeds_last_and_no_state_files: "0.1.10", Last, false;
+    from_0_1_10_with_the_seeds_first_and_state_files: "0.1.10", First, true;
+    from_0_1_10_with_the_seeds_together: "0.1.10", Together, false;
 }

@@ -238,6 +238,19 @@ fn the_files_stored_by_0_1_9_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_files_stored_by_0_1_10_are_read() {
+    let stored = Stored {
+        release: "0.1.10",
+        key_id: "0c",
+        last_token: 1_798_964_632_776,
+        ban_until_ms: 3_376_844_644_017,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

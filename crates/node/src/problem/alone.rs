@@ -34,24 +34,36 @@ pub(crate) fn of(presence: &Snapshot, members: &Members) -> Option<Problem> {
     };
     let message = format!("{finding} ({names}), so the node {effect}");
 
+    let removal = removal(named, presence, members);
+    let remedy =
+        format!("check the network and the peers; once they are known to be dead, {removal}");
+    Some(Problem::public(kind, message, remedy))
+}
+
+/// How an operator makes the node stop expecting these peers.
+fn removal(peers: &[&SavedPeer], presence: &Snapshot, members: &Members) -> String {
+    if peers.iter().any(|peer| peer.name.is_empty()) {
+        return "stop this node and delete its state file".to_owned();
+    }
+
+    // `forget` refuses a member that is listed as live.
+    let needs_eviction = |peer: &&SavedPeer| members.get(&peer.name).is_some_and(Member::is_live);
     let command = |peer: &&SavedPeer| {
         let name = text::shell_operand(&peer.name);
-        match members.get(&peer.name).is_some_and(Member::is_live) {
-            true => format!("`headcount evict {name}`"),
+        match needs_eviction(peer) {
+            true => format!("`headcount evict --for 1s {name}`"),
             false if presence.has_met_peer() => "`headcount forget --all-down`".to_owned(),
             false => format!("`headcount forget {name}`"),
         }
     };
-    let removal = match named.iter().any(|peer| peer.name.is_empty()) {
-        true => "stop this node and delete its state file".to_owned(),
-        false => format!(
-            "run {}",
-            Vec::from_iter(BTreeSet::from_iter(named.iter().map(command))).join(", ")
+    let commands = Vec::from_iter(BTreeSet::from_iter(peers.iter().map(command))).join(", ");
+    match peers.iter().any(needs_eviction) {
+        true => format!(
+            "run {commands}; this removes each peer and bans its name for only one second, so \
+             its host can rejoin after a reboot"
         ),
-    };
-    let remedy =
-        format!("check the network and the peers; once they are known to be dead, {removal}");
-    Some(Problem::public(kind, message, remedy))
+        false => format!("run {commands}"),
+    }
 }
 
 /// The state files of the first release have only addresses.

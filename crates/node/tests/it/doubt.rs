@@ -91,6 +91,7 @@ impl Scene {
             "evict" => cluster.node("b").evict("a", 3_600 * SECOND, "test").await.expect("a ban"),
             "forget" => _ = cluster.node("a").forget(&PEERS).await.expect("it runs"),
             _ => match step.split_once('-').expect("a step") {
+                ("start", name) => _ = cluster.add(name, plain).await,
                 ("kill", name) => cluster.kill(name).await,
                 ("freeze", name) => cluster.freeze(name).await,
                 ("thaw", name) => cluster.thaw(name),
@@ -473,8 +474,10 @@ fn problems_of_doubt(node: &Node) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn one_problem_names_the_silent_peers_and_the_commands_that_end_the_doubt() {
     let forget_each = "`headcount forget b`, `headcount forget c`";
+    let evict_each = "`headcount evict --for 1s b`, `headcount evict --for 1s c`; this removes each \
+        peer and bans its name for only one second, so its host can rejoin after a reboot";
     for (steps, kind, names, commands) in [
-        ("peers wait cut wait", "alone", "(b, c)", "`headcount evict b`, `headcount evict c`"),
+        ("peers wait cut wait", "alone", "(b, c)", evict_each),
         ("peers wait leave-b freeze-c wait", "alone", "(c)", "run `headcount forget --all-down`"),
         (
             "peers wait cut kill-a start wait session cut wait",
@@ -493,13 +496,29 @@ async fn one_problem_names_the_silent_peers_and_the_commands_that_end_the_doubt(
 
         for peer in PEERS {
             match commands.contains("evict") {
-                true => node.evict(peer, 60 * SECOND, "").await.unwrap(),
+                true => node.evict(peer, SECOND, "").await.unwrap(),
                 false => _ = node.forget(&[peer]).await.unwrap(),
             }
         }
         sleep(SECOND).await;
         assert_eq!((node.doubt(), problems_of_doubt(node)), (None, vec![]), "{steps}");
         assert_eq!(node.absent_peers()["c"], "removed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_advised_ban_ends_the_doubt_for_good_and_lets_a_rebooted_host_rejoin() {
+    for detector in Detector::ALL {
+        let mut scene = Scene::after("peers wait cut kill-b kill-c wait", detector).await;
+        for peer in PEERS {
+            scene.node().evict(peer, SECOND, "").await.unwrap();
+        }
+        scene.step("wait").await;
+        assert_eq!((scene.node().doubt(), owned_keys(scene.node())[0]), (None, 64), "{detector:?}");
+
+        scene.step("heal").await;
+        scene.step("start-b").await;
+        timeout(SECOND, scene.cluster.agreement()).await.expect("b rejoins");
     }
 }
 

@@ -167,10 +167,11 @@ fn an_evicted_backend_goes_while_the_agent_is_isolated() {
     assert!(signal_all("STOP", &peers.each_ref().map(|agent| agent.process.id())));
     folder.wait_for("watch.log", "has no contact with any other member");
     eventually("doctor suggests an eviction through this agent", || {
-        let command = format!("`headcount evict c --agent {}`", a.http);
+        let command = format!("`headcount evict --for 1s c --agent {}`", a.http);
         headcount(&["doctor", "--agent", &a.http]).stdout.contains(&command)
     });
-    assert_eq!(headcount(&["evict", "c", "--yes", "--agent", &a.http]).code, Some(0));
+    let eviction = headcount(&["evict", "--for", "1s", "c", "--yes", "--agent", &a.http]);
+    assert_eq!(eviction.code, Some(0));
     eventually("only c goes", || listed() == [true, false]);
 }
 

@@ -30,7 +30,7 @@ mod snapshot;
 use std::net::SocketAddr;
 
 use headcount_state::{MemberId, Name, Standing, Time, Version};
-use headcount_swim::{Engine, Members, SeedError, WillId};
+use headcount_swim::{Engine, Members, SeedError, Will, WillId};
 
 use self::join::Join;
 pub(crate) use self::join::{JoinPlan, SeedList};
@@ -161,12 +161,17 @@ impl Presence {
         self.peers.refused(now, address, refusal_counts);
     }
 
-    pub(crate) fn will_taken(&mut self, member: MemberId, id: WillId) {
-        self.actions.extend(self.refusals.will_taken(member, id).map(Action::CloseWill));
+    pub(crate) fn will_taken(&mut self, will: Will, id: WillId) {
+        self.actions.extend(self.refusals.will_taken(will, id).map(Action::CloseWill));
     }
 
     pub(crate) fn will_stream_ended(&mut self, now: Time, id: WillId, in_order: bool) {
         self.refusals.will_ended(now, id, in_order);
+    }
+
+    /// The stream of this will has ended, and then its giver's host has refused both UDP and TCP.
+    pub(crate) fn will_ports_refused(&mut self, id: WillId) {
+        self.refusals.ports_refused(id);
     }
 
     /// The engine is done with a will. The stream of a peer's will stays open until the next ack.
@@ -274,7 +279,8 @@ impl Presence {
 
     fn review(&mut self, now: Time, engine: &Engine) {
         let refusal_counts = self.refusals.shows_end(engine, self.contact, &self.peers);
-        self.peers.review(now, engine, self.contact, refusal_counts);
+        let has_refused = |id| self.refusals.has_refused(engine, id);
+        self.peers.review(now, engine, self.contact, refusal_counts, has_refused);
     }
 
     /// Probes the expected peers whose refusal would count. The engine tries a failed member's port only every few minutes.

@@ -236,8 +236,10 @@ impl Peers {
         engine: &Engine,
         contact: Contact,
         refusal_counts: impl Fn(MemberId) -> bool,
+        has_refused: impl Fn(MemberId) -> bool,
     ) {
-        let end_of = LazyCell::new(|| engine.member_ends());
+        let known_ends = LazyCell::new(|| engine.member_ends());
+        let end_of = |id| known_ends(id).or_else(|| has_refused(id).then_some(MemberEnd::Refused));
         self.set_fates(|peer| {
             let id = peer.saved.id();
             let live_at = engine.table().peer_address(id);
@@ -376,7 +378,7 @@ mod tests {
             let mut engine = engine_with_peers(live, Time::ZERO);
             engine.evict(Time::ZERO, Name::new("3").unwrap(), SECOND, String::new()).unwrap();
             let mut peers = lost_at(0..4);
-            peers.review(Time::ZERO, &engine, Contact::Never, |_| true);
+            peers.review(Time::ZERO, &engine, Contact::Never, |_| true, |_| false);
             let saved = peers.choose(&engine.snapshot(Time::ZERO), Contact::Never, 1_001, SECOND);
             assert_eq!(Vec::from_iter(saved.iter().map(|peer| &peer.name)), expected);
         }

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount_state::{MemberId, Time};
-use headcount_swim::{Detector, Engine, WillId};
+use headcount_state::{Instance, MemberId, Time};
+use headcount_swim::{Detector, Engine, Will, WillId};
 
 use super::Contact;
 use super::peers::Peers;
@@ -29,9 +29,13 @@ pub(super) struct Refusals {
 #[derive(Debug)]
 struct HeldWill {
     id: WillId,
+    /// The process that gave the will.
+    instance: Option<Instance>,
     /// When the stream ended, or the engine was done with it.
     ended: Option<Time>,
     is_closed_in_order: bool,
+    /// Both ports of the process have refused a probe.
+    has_refused: bool,
 }
 
 impl Refusals {
@@ -40,9 +44,15 @@ impl Refusals {
     }
 
     /// Returns the member's earlier will.
-    pub(super) fn will_taken(&mut self, member: MemberId, id: WillId) -> Option<WillId> {
-        let will = HeldWill { id, ended: None, is_closed_in_order: false };
-        self.wills.insert(member, will).map(|earlier| earlier.id)
+    pub(super) fn will_taken(&mut self, will: Will, id: WillId) -> Option<WillId> {
+        let held = HeldWill {
+            id,
+            instance: will.instance(),
+            ended: None,
+            is_closed_in_order: false,
+            has_refused: false,
+        };
+        self.wills.insert(will.member(), held).map(|earlier| earlier.id)
     }
 
     /// Returns whether the will is held here.
@@ -51,6 +61,19 @@ impl Refusals {
         will.ended = Some(now);
         will.is_closed_in_order |= in_order;
         true
+    }
+
+    /// Keeps the refusal, because a container's address may be gone by the time of the verdict.
+    pub(super) fn ports_refused(&mut self, id: WillId) {
+        if let Some(will) = self.wills.values_mut().find(|will| will.id == id) {
+            will.has_refused = true;
+        }
+    }
+
+    /// Whether the ports of the member's latest known process have refused a probe.
+    pub(super) fn has_refused(&self, engine: &Engine, member: MemberId) -> bool {
+        let latest = engine.table().get(member).map(|record| record.claim.life().instance);
+        self.wills.get(&member).is_some_and(|will| will.has_refused && will.instance == latest)
     }
 
     /// Drops the wills that ended before an acknowledged ping was sent.

@@ -84,6 +84,7 @@ impl Scene {
             "mute" => cluster.cut_one_way(["a"], PEERS),
             "reject" => cluster.reject(["a", "b", "c"], ["a", "b", "c"]),
             "heal" => cluster.heal(),
+            "second" => sleep(SECOND).await,
             "wait" => sleep(30 * SECOND).await,
             "hours" => sleep(3 * 3_600 * SECOND).await,
             // After this time, a node drops all its records.
@@ -135,6 +136,10 @@ async fn each_state_has_its_doubt_and_its_keys() {
         ("peers wait cut wait session cut wait", alone),
         ("peers wait leave-b leave-c", sole),
         ("peers wait kill-b kill-c wait", sole),
+        // Killed containers lose their addresses before the verdict.
+        ("peers wait kill-b kill-c second cut wait", sole),
+        // The refusal says nothing about the next process.
+        ("peers wait leave-c wait kill-b second start-b second freeze-b wait", alone),
         ("peers wait freeze-b wait leave-c wait", sole),
         ("peers wait leave-b freeze-c wait", alone),
         ("peers wait leave-b freeze-c wait hours", alone),

@@ -77,8 +77,10 @@ impl Snapshot {
     /// Whether a saved peer may still run, and is not among these members.
     pub(crate) fn lacks_saved_peer(&self, members: &Members) -> bool {
         let hosts = live_hosts(members);
-        let is_back = |peer: &Peer| hosts.iter().any(|host| host.address() == peer.saved.address);
-        // Peers may come back at other addresses.
+        let is_back = |Peer { saved, .. }: &Peer| {
+            hosts.iter().any(|host| host.address() == saved.address || host.id() == saved.id())
+        };
+        // Peers may come back with other names and addresses.
         hosts.len() < self.peers.seeds().count()
             && self.peers.seeds().any(|peer| peer.fate.cause().is_none() && !is_back(peer))
     }

@@ -258,6 +258,15 @@ async fn nodes_that_restart_together_do_not_wait_for_a_saved_peer_that_has_ended
 }
 
 #[tokio::test(start_paused = true)]
+async fn nodes_that_restart_together_do_not_wait_for_a_peer_that_has_moved_if_another_has_ended() {
+    let mut scene =
+        Scene::after("peers wait kill-c wait cut kill-a kill-b start", Detector::Observers).await;
+    scene.cluster.add("moved-b", |builder| builder.name("b")).await;
+    timeout(SECOND, scene.node().store().first_sync()).await.unwrap();
+    assert!(scene.node().store().is_synchronized());
+}
+
+#[tokio::test(start_paused = true)]
 async fn nodes_that_restart_together_do_not_wait_for_a_saved_peer_at_its_old_address() {
     let mut scene =
         Scene::after("peers wait cut kill-a kill-b kill-c start", Detector::Observers).await;

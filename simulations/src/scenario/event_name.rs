@@ -25,6 +25,9 @@ fn why_absent(name: &str) -> Option<&'static str> {
         "missing" | "removed" => Some(
             "it comes from the node runtime, which is not simulated; use `failed` or `forgotten`",
         ),
+        "doubt_changed" => {
+            Some("it comes from the node runtime, which is not simulated; use `isolated`")
+        }
         "census" => Some("no simulated node asks for a census; use `converge_within`"),
         _ => None,
     }

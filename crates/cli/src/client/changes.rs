@@ -143,7 +143,8 @@ mod tests {
     /// The events that only an agent reports. The command itself prints `snapshot`.
     const NOT_POLLED: &str = "snapshot gap name_taken recovery_ended reachability_changed forgotten missing healed degrading \
         steady datagrams_lost datagrams_pass agreed diverged displaced name_wanted returned evicted still_heard clock_differs \
-        large_datagrams_lost not_reached will_used backing_off parameters_changed seed census departed nearly_full";
+        large_datagrams_lost not_reached will_used backing_off parameters_changed seed census departed nearly_full \
+        doubt_changed";
 
     #[tokio::test]
     async fn each_event_is_reported_or_listed_as_absent() {

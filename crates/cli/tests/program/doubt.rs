@@ -8,6 +8,8 @@ use headcount_tests::{Agent, eventually, exchange, headcount, signal_all};
 use serde_json::json;
 use tempfile::TempDir;
 
+use crate::events::Reader;
+
 /// Waits until the view, the header, the metric and the commands all give this reason.
 fn await_doubt(agent: &Agent, reason: Option<&str>) {
     eventually(&format!("the doubt is {reason:?}"), || {
@@ -86,6 +88,18 @@ fn the_view_a_header_a_metric_and_commands_name_the_doubt() {
         Some(0)
     );
     await_doubt(&peers[0], Some("excluded"));
+}
+
+#[test]
+fn the_feed_names_each_new_doubt() {
+    let (a, b, _folder) = restarted_alone();
+    let mut reader = Reader::open(&a, "/v1/events", "");
+    assert_eq!(reader.until("snapshot").data["view"]["doubt"]["reason"], "alone");
+    for (signal, doubt) in [("CONT", json!(null)), ("STOP", json!("alone"))] {
+        b.signal(signal);
+        assert_eq!(reader.until("doubt_changed").data.get("doubt"), Some(&doubt));
+    }
+    assert!(!a.log().contains("doubt_changed"), "{}", a.log());
 }
 
 #[test]

@@ -74,7 +74,7 @@ fn a_rule_that_applies_to_no_process_says_why() {
 
 #[test]
 fn a_rule_can_name_each_event_or_is_refused_with_the_reason() {
-    let absent = ["snapshot", "gap", "missing", "removed", "census"];
+    let absent = ["snapshot", "gap", "missing", "removed", "census", "doubt_changed"];
     let rules = Event::NAMES
         .iter()
         .filter(|name| !absent.contains(name))

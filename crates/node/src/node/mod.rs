@@ -328,7 +328,7 @@ impl Node {
     }
 
     /// Why [`Node::members`] may not show the cluster, or `None` if the node knows of no reason. Cheap enough for each
-    /// request.
+    /// request. [`Event::DoubtChanged`](crate::Event::DoubtChanged) follows each change.
     ///
     /// Nodes that are cut off together have no doubt; only [`Node::quorum`] covers that case. A restarted node without
     /// other seeds and without a [state file](crate::Builder::state_file) has none either: it is a cluster of one until a

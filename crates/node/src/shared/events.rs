@@ -37,6 +37,7 @@ use crate::shared::{Shared, SharedEvent};
 /// | only TCP reaches a member | `DatagramsLost` | `DatagramsPass` |
 /// | several members were lost together | `CutOff` | `Healed` |
 /// | this node receives nothing from any peer | `Isolated` | `Reconnected`, and `Healed` when all members are back |
+/// | this node is in [doubt](crate::Node::doubt) | `DoubtChanged` | `DoubtChanged` |
 /// | another process took this node's name, or the node was evicted | `Displaced`, `Evicted` | `Returned` |
 /// | peers have a different view | `Diverged` | `Agreed`, unless no peer is left |
 ///

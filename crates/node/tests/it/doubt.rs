@@ -6,7 +6,7 @@ use headcount::config::Detector;
 use headcount::inspector::DoubtView;
 use headcount::ownership::Assignment;
 use headcount::testing::Cluster;
-use headcount::{Builder, Doubt, Node, Serving};
+use headcount::{Builder, Doubt, Event, Node, Serving};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -534,6 +534,34 @@ async fn the_advised_ban_ends_the_doubt_for_good_and_lets_a_rebooted_host_rejoin
         scene.step("start-b").await;
         timeout(SECOND, scene.cluster.agreement()).await.expect("b rejoins");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_follows_each_change_of_the_doubt_and_nothing_else() {
+    let mut scene = Scene::after("peers wait", Detector::Observers).await;
+    let node = scene.node().clone();
+    let mut events = node.events();
+    let mut documents = Vec::new();
+    let mut last_read = None;
+    for step in ["cut", "heal", "mute", "heal", "freeze-a", "thaw-a", "evict"] {
+        scene.step(step).await;
+        for _ in 0..400 {
+            sleep(SECOND / 10).await;
+            while let Some(event) = events.try_next() {
+                if let Event::DoubtChanged { .. } = event {
+                    last_read = node.doubt();
+                    documents.push(serde_json::to_value(event).unwrap());
+                }
+            }
+            // A frozen node sends no events.
+            assert!(last_read == node.doubt() || step == "freeze-a", "{step}");
+        }
+    }
+
+    let alone = Some("alone");
+    let names = [alone, None, alone, None, alone, None, Some("excluded")];
+    let document = |name| serde_json::json!({"event": "doubt_changed", "doubt": name});
+    assert_eq!(documents, names.map(document));
 }
 
 #[tokio::test(start_paused = true)]

@@ -97,6 +97,13 @@ async fn the_log_follows_a_failure_and_its_refutation_with_each_detector() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_of_the_doubt_adds_no_line() {
+    let lines = logged(Level::DEBUG, stall(Detector::Observers)).await;
+    let has_event = |name: &str| lines.iter().any(|line| line["event"] == name);
+    assert!(has_event("failed") && !has_event("doubt_changed"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn warnings_name_their_node_at_the_level_warn() {
     let lines = logged(Level::WARN, stall(Detector::Observers)).await;
     assert!(lines.iter().any(|line| line["problem"] == "disk"), "{lines:?}");

@@ -78,6 +78,17 @@ pub enum Event {
     Isolated,
     /// This node is no longer isolated: it receives packets from other members again.
     Reconnected,
+    /// The answer of `Node::doubt` has changed. Call that method for the present doubt. In JSON, the
+    /// field `doubt` has the name of the new doubt, or `null`.
+    ///
+    /// The node reports this event, not the engine. So a doubt that begins while the protocol task is
+    /// stalled is reported when that task runs again. A node that stops ends its events instead.
+    #[non_exhaustive]
+    DoubtChanged {
+        // Only a name, because `Doubt` belongs to the node's crate.
+        #[doc(hidden)]
+        doubt: Option<&'static str>,
+    },
     /// A network partition is likely: several members went silent at the same time. Process crashes are unlikely,
     /// because the members' hosts did not answer with "connection refused". A `Failed` event is also reported for each
     /// silent member.
@@ -284,6 +295,7 @@ event_names! {
     Event::Removed(_) => "removed",
     Event::Isolated => "isolated",
     Event::Reconnected => "reconnected",
+    Event::DoubtChanged { .. } => "doubt_changed",
     Event::CutOff { .. } => "cut_off",
     Event::Healed { .. } => "healed",
     Event::HealthChanged { .. } => "health_changed",
@@ -312,6 +324,12 @@ event_names! {
 }
 
 impl Event {
+    /// Creates [`Event::DoubtChanged`], from the name of the new doubt.
+    #[doc(hidden)]
+    pub fn doubt_changed(doubt: Option<&'static str>) -> Event {
+        Event::DoubtChanged { doubt }
+    }
+
     /// A snapshot of the affected member, taken when the event occurred. `None` if the event does not carry a `Member`
     /// value.
     pub fn member(&self) -> Option<&Member> {

@@ -70,6 +70,7 @@ impl Event {
                 map.serialize_entry("by_s", &by.as_secs_f64())?;
                 map.serialize_entry("behind", behind)?;
             }
+            Event::DoubtChanged { doubt } => map.serialize_entry("doubt", doubt)?,
             Event::LargeDatagramsLost { bytes } => map.serialize_entry("bytes", bytes)?,
             Event::NotReached { address } => map.serialize_entry("address", address)?,
             Event::BackingOff { reason, wait } => {

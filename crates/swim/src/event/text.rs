@@ -169,6 +169,8 @@ impl Event {
         match self {
             Event::Isolated => f.write_str("this node has no contact with any other member; check its network"),
             Event::Reconnected => f.write_str("this node is in contact with other members again"),
+            Event::DoubtChanged { doubt: Some(doubt) } => write!(f, "this node is in doubt: {doubt}"),
+            Event::DoubtChanged { doubt: None } => f.write_str("this node is no longer in doubt"),
             Event::Returned => f.write_str("this node is a member again"),
             Event::Evicted => f.write_str(
                 "an operator evicted this node; it can rejoin when the eviction expires",

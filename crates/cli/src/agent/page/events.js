@@ -12,7 +12,7 @@ for (const [tone, kinds] of Object.entries({
   alive: `joined recovered refuted restarted recovery_ended reachable steady reconnected healed returned agreed
     datagrams_pass`,
   left: "left forgotten removed",
-  plain: "updated parameters_changed health_changed quorum_changed",
+  plain: "updated parameters_changed health_changed quorum_changed doubt_changed",
 })) {
   for (const kind of kinds.split(/\s+/)) TONES[kind] = tone;
 }

@@ -16,6 +16,8 @@
 //! # }
 //! ```
 
+mod own_keys;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,6 +32,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use self::own_keys::{Ownership, OwnershipChanges};
 use crate::node::Node;
 use crate::shared::events::Events;
 use crate::shared::key_holders::{KeyHolders, SortedMembers, takes_keys};
@@ -289,7 +292,7 @@ impl Node {
     /// which members may own keys. See [`Assignment::of`].
     ///
     /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes see the same values
-    /// for these attributes.
+    /// for these attributes. Select the members that do the work: with `|_| true`, an agent that joins gets keys too.
     ///
     /// A node that has not joined yet assigns every key to itself. Use [`Node::owns`] to decide whether to act on a key.
     pub fn assignment(&self, select: impl Fn(&Member) -> bool) -> Assignment {
@@ -297,7 +300,8 @@ impl Node {
     }
 
     /// Whether this node owns `key` in [`Node::assignment`], and has no [doubt](Node::doubt) about its member list. Call
-    /// it for each request: it takes time proportional to the number of members, and copies no list.
+    /// it for each request: it takes time proportional to the number of members, and copies no list. For long-running
+    /// work, use [`Node::watch_ownership`].
     ///
     /// This is not a lock. While member lists differ, as in a partition with several members on each side, a key can have
     /// two owners.

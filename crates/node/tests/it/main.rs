@@ -29,6 +29,7 @@ mod memory_streams;
 mod networks;
 mod node;
 mod overload;
+mod own_keys;
 mod own_writes;
 mod ownership;
 mod problems;

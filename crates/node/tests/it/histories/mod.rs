@@ -2,6 +2,7 @@
 
 mod chosen;
 mod oracle;
+mod owner;
 mod setup;
 mod steps;
 mod strain;

@@ -8,6 +8,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::owner::Owner;
 use super::world::{Knowledge, Link, Pair, World, name};
 use super::wrong::Wrong;
 use super::{BAN, PERIOD};
@@ -199,6 +200,7 @@ impl World {
         let builder = builder.state_file(self.file(host));
         let node = self.cluster.add(&name(host), |_| builder).await;
         self.hosts[host].started = Some(Instant::now());
+        self.owners[host] = Owner::new(node.clone());
         for peer in self.peers(host) {
             let pair = &mut self.pairs[host][peer];
             *pair = Pair { was_cut: false, has_met: false, has_stalled: false, ..*pair };

@@ -9,9 +9,13 @@ use headcount::testing::Cluster;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
+use super::owner::Owner;
 use super::setup::Setup;
 use super::wrong::Wrong;
 use super::{BAN, PERIOD, SAMPLE, SETTLE};
+
+/// The timers of `watch_ownership` are exact to a millisecond.
+const TIMER_LAG: Duration = Duration::from_millis(2);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd)]
 pub(super) enum Link {
@@ -79,6 +83,8 @@ pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) pairs: Vec<Vec<Pair>>,
     pub(super) sessions: usize,
+    /// One for the latest process of each host.
+    pub(super) owners: Vec<Owner>,
     begun: Instant,
     pub(super) log: Vec<String>,
     pub(super) wrong: BTreeSet<Wrong>,
@@ -100,6 +106,7 @@ impl World {
             hosts: vec![Host::default(); size],
             pairs: vec![vec![Pair::default(); size]; size],
             sessions: 0,
+            owners: Vec::new(),
             begun: Instant::now(),
             log: vec![format!("{setup:?}")],
             wrong: BTreeSet::new(),
@@ -107,7 +114,9 @@ impl World {
         };
         for host in 0..size {
             let file = world.file(host);
-            world.cluster.add(&name(host), |it| setup.configure(it).state_file(file)).await;
+            let node =
+                world.cluster.add(&name(host), |it| setup.configure(it).state_file(file)).await;
+            world.owners.push(Owner::new(node));
             world.hosts[host].started = Some(Instant::now());
         }
         world.wait(SETTLE + PERIOD).await;
@@ -155,6 +164,16 @@ impl World {
         self.log.push(format!("{:6.1} {text}", self.begun.elapsed().as_secs_f64()));
     }
 
+    /// Also covers frozen and stopped nodes.
+    async fn check_owners(&mut self) {
+        for host in 0..self.owners.len() {
+            if !self.owners[host].agrees() {
+                sleep(TIMER_LAG).await;
+                assert!(self.owners[host].agrees(), "the ownership of {host}: {:#?}", self.log);
+            }
+        }
+    }
+
     pub(super) async fn wait(&mut self, time: Duration) {
         let end = Instant::now() + time;
         while Instant::now() < end {
@@ -166,6 +185,7 @@ impl World {
                     self.check(host);
                 }
             }
+            self.check_owners().await;
         }
     }
 }

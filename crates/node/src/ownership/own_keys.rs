@@ -1,0 +1,227 @@
+//! The keys that this node owns, as a stream.
+//!
+//! The node's events wake the stream for each change that the driver publishes. A timer covers the
+//! two changes that only time causes: a stalled driver loses its contact, and a node goes on alone.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_core::Stream;
+use headcount_state::{MemberId, Time};
+use headcount_swim::Member;
+use tokio::task::JoinSet;
+
+use super::{Assignment, Changes};
+use crate::doubt::Doubt;
+use crate::node::Node;
+use crate::shared::Shared;
+use crate::task::boxed;
+
+/// The doubt is read this often while the contact's deadline has passed. If the deadline passes just
+/// as the driver moves it, no event follows.
+const OVERDUE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The keys that a node owned at one moment. Cheap to clone. See [`Node::watch_ownership`].
+#[derive(Clone, Debug)]
+pub struct Ownership {
+    own: MemberId,
+    /// In doubt, this has no members, or only this node if the node goes on alone.
+    assignment: Assignment,
+    doubt: Option<Doubt>,
+}
+
+impl Ownership {
+    /// Whether the node owns `key`. Takes time proportional to the number of members.
+    #[must_use]
+    pub fn owns(&self, key: impl AsRef<[u8]>) -> bool {
+        self.assignment.owner(key).is_some_and(|owner| owner.id() == self.own)
+    }
+
+    /// The node's [doubt](Node::doubt). A node in doubt owns no key, unless it
+    /// [goes on alone](OwnershipChanges::go_on_alone_after).
+    pub fn doubt(&self) -> Option<Doubt> {
+        self.doubt
+    }
+}
+
+/// A stream of the keys that a node owns. See [`Node::watch_ownership`].
+pub struct OwnershipChanges {
+    /// Wakes the reader at every event, and so also when the published doubt changes.
+    changes: Changes,
+    shared: Arc<Shared>,
+    own: MemberId,
+    go_on_alone_after: Option<Duration>,
+    alone: Option<TimeAlone>,
+    /// The doubt of the last item, and whether the node went on alone.
+    reported: Option<(Option<Doubt>, bool)>,
+    /// At most one task, so that any executor can poll the stream. Dropping the set cancels the task.
+    timer: JoinSet<()>,
+    has_stopped: bool,
+}
+
+/// An uninterrupted time in which the node is alone.
+#[derive(Clone, Copy)]
+struct TimeAlone {
+    /// When the stream first saw the node alone. Counting from the last contact would let a process
+    /// take every key as it wakes from a long pause, before it can hear its peers.
+    since: Time,
+    /// [`Shared::times_not_alone`] at that moment.
+    times_not_alone: u64,
+}
+
+impl OwnershipChanges {
+    /// Lets the node take every key once it has been [alone](Doubt::Alone) for `time` without
+    /// interruption. The time counts from when this stream first sees that doubt. The node must be
+    /// selected and serving, and gives the keys back when it has contact again.
+    ///
+    /// **A network partition then gives a key two owners**, because the peers on the other side keep
+    /// their keys. Use this only for work that may run twice.
+    ///
+    /// This changes nothing outside the stream: the doubt stays `Alone`, and [`Node::owns`] stays false.
+    #[must_use]
+    pub fn go_on_alone_after(mut self, time: Duration) -> OwnershipChanges {
+        self.go_on_alone_after = Some(time);
+        self.timer = JoinSet::new();
+        self
+    }
+
+    /// The next ownership; `None` after the last item of a node that has stopped. Cancel safe.
+    pub async fn next(&mut self) -> Option<Ownership> {
+        std::future::poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+
+    fn doubt(&self) -> Option<Doubt> {
+        // The events end just before the node counts as stopped.
+        if self.has_stopped { Some(Doubt::Excluded) } else { self.shared.doubt() }
+    }
+
+    fn follow_time_alone(&mut self, now: Time, doubt: Option<Doubt>) {
+        // A slow reader may have missed a time of contact.
+        let times_not_alone = self.shared.times_not_alone();
+        let ongoing = self.alone.filter(|alone| alone.times_not_alone == times_not_alone);
+        self.alone = matches!(doubt, Some(Doubt::Alone { .. }))
+            .then(|| ongoing.unwrap_or(TimeAlone { since: now, times_not_alone }));
+    }
+
+    /// `None` unless the node is alone, and may go on alone.
+    fn time_until_going_on(&self, now: Time) -> Option<Duration> {
+        Some(self.go_on_alone_after?.saturating_sub(now.since(self.alone?.since)))
+    }
+
+    fn ownership(&self, doubt: Option<Doubt>, goes_on_alone: bool) -> Ownership {
+        let takes_keys = |member: &Member| {
+            let is_trusted = doubt.is_none() || goes_on_alone && member.id() == self.own;
+            is_trusted && (self.changes.select)(member)
+        };
+        let assignment = Assignment::select(self.shared.key_holders(), takes_keys);
+        Ownership { own: self.own, assignment, doubt }
+    }
+
+    /// How long the ownership lasts if no event arrives.
+    fn time_until_check(&self, now: Time) -> Duration {
+        // The deadline may appear or move without an event, but then lies a detection time ahead.
+        let detection_time = self.shared.report.load().parameters.detection_time;
+        let until_deadline = |at: Time| if now < at { at.since(now) } else { OVERDUE_INTERVAL };
+        let waits = [
+            self.shared.contact_deadline().map(until_deadline),
+            self.time_until_going_on(now).filter(|time| !time.is_zero()),
+        ];
+        waits.into_iter().flatten().fold(detection_time, Duration::min)
+    }
+}
+
+impl Stream for OwnershipChanges {
+    type Item = Ownership;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Ownership>> {
+        if self.has_stopped {
+            return Poll::Ready(None);
+        }
+        let change = Pin::new(&mut self.changes).poll_next(context);
+        self.has_stopped = matches!(change, Poll::Ready(None));
+
+        loop {
+            let now = self.shared.now();
+            let doubt = self.doubt();
+            self.follow_time_alone(now, doubt);
+            let goes_on_alone = self.time_until_going_on(now) == Some(Duration::ZERO);
+
+            if change.is_ready() || self.reported != Some((doubt, goes_on_alone)) {
+                let ownership = self.ownership(doubt, goes_on_alone);
+                // A doubt may have begun before the members were read.
+                if self.doubt() != doubt {
+                    continue;
+                }
+                self.reported = Some((doubt, goes_on_alone));
+                self.timer = JoinSet::new();
+                return Poll::Ready(Some(ownership));
+            }
+
+            if self.timer.is_empty() {
+                let wait = self.time_until_check(now);
+                let OwnershipChanges { timer, changes, .. } = &mut *self;
+                let sleep = boxed(async move { tokio::time::sleep(wait).await });
+                timer.spawn_on(sleep, &changes.runtime);
+            }
+            // Fails only if the runtime has shut down, which also ends the events.
+            if let Some(Err(_)) = ready!(self.timer.poll_join_next(context)) {
+                return Poll::Pending;
+            }
+        }
+    }
+}
+
+impl fmt::Debug for OwnershipChanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OwnershipChanges")
+            .field("go_on_alone_after", &self.go_on_alone_after)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Node {
+    /// Returns a stream of the keys that this node owns, as [`Node::owns`] decides with the same
+    /// `select`. Use the stream to start and stop the work for each key.
+    ///
+    /// The stream first reports the current ownership. It reports a new one whenever the
+    /// [assignment](Node::assignment) or the [doubt](Node::doubt) changes, even while the protocol task
+    /// is stalled. A slow reader gets only the latest ownership, and two items may give the node the
+    /// same keys. When the node stops, a last item owns no key. The stream does not keep the node
+    /// running.
+    ///
+    /// This is not a lock. A key's next owner does not wait until this node has stopped its work.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), headcount::NodeError> {
+    /// # let builder = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0");
+    /// let node = builder.tag("role", "worker").start().await?;
+    /// let mut changes = node.watch_ownership(|member| {
+    ///     member.tags().get("role").is_some_and(|role| role == "worker")
+    /// });
+    /// while let Some(ownership) = changes.next().await {
+    ///     println!("runs job-7: {}", ownership.owns("job-7"));
+    /// #   node.shutdown().await;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn watch_ownership(
+        &self,
+        select: impl Fn(&Member) -> bool + Send + Sync + 'static,
+    ) -> OwnershipChanges {
+        OwnershipChanges {
+            changes: self.watch_assignment(select),
+            shared: Arc::clone(self.shared()),
+            own: MemberId::of(self.name()),
+            go_on_alone_after: None,
+            alone: None,
+            reported: None,
+            timer: JoinSet::new(),
+            has_stopped: false,
+        }
+    }
+}

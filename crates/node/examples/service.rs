@@ -33,7 +33,7 @@ use axum::extract::{Path, State};
 use axum::{Json, Router, http::StatusCode, routing::get};
 use headcount::ownership::Assignment;
 use headcount::view::{HealthView, ReportView};
-use headcount::{Doubt, Members, Node, Serving, keys::Ticket};
+use headcount::{Doubt, Member, Members, Node, Serving, keys::Ticket};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
@@ -49,6 +49,11 @@ const CALL_TIME: Duration = Duration::from_millis(500);
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 const STOP_TIME: Duration = Duration::from_secs(3);
 
+/// Agents and other services are members too, but must get no keys.
+fn is_worker(member: &Member) -> bool {
+    member.tags().get("role").is_some_and(|role| role == "worker")
+}
+
 /// Lets this node work for the other members. The work must be idempotent: a replica that has missed its deadline may
 /// still do the work, and then the next replica does it too.
 fn offer_work(node: &Node) {
@@ -58,7 +63,7 @@ fn offer_work(node: &Node) {
 /// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded assigns none.
 fn go_on_alone(node: &Node) -> Assignment {
     match node.doubt() {
-        None => node.assignment(|_| true),
+        None => node.assignment(is_worker),
         Some(Doubt::Alone { .. }) => {
             node.assignment(|member| member.name().as_str() == node.name())
         }
@@ -122,7 +127,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let listener = TcpListener::bind(http).await?;
     // The node gets no work before its handler exists.
-    let node = builder.serving(Serving::Starting).start().await?;
+    let node = builder.tag("role", "worker").serving(Serving::Starting).start().await?;
     offer_work(&node);
 
     let routes = Router::new()
@@ -165,13 +170,31 @@ mod tests {
 
     use super::*;
 
+    /// The workers n0 to n4.
+    async fn workers() -> Cluster {
+        let mut cluster = Cluster::new(0);
+        for number in 0..5 {
+            cluster.add(&format!("n{number}"), |builder| builder.tag("role", "worker")).await;
+        }
+        cluster.agreement().await;
+        cluster
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn members_without_the_tag_get_no_keys() {
+        let mut cluster = workers().await;
+        cluster.add("agent", |builder| builder).await;
+        cluster.agreement().await;
+        assert_eq!(go_on_alone(cluster.node("n0")).members().len(), 5);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_cut_link_and_a_frozen_owner_lose_no_request() {
-        let mut cluster = Cluster::start(5).await;
+        let mut cluster = workers().await;
         cluster.nodes().for_each(offer_work);
         let n0 = cluster.node("n0").clone();
         let keys = || (0..60).map(|number| format!("key-{number}"));
-        let assignment = n0.assignment(|_| true);
+        let assignment = n0.assignment(is_worker);
         for owner in ["n1", "n2"] {
             assert!(keys().any(|key| assignment.owner(key).unwrap().name() == owner));
         }
@@ -187,7 +210,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_last_survivor_answers_every_request_and_a_node_that_has_not_joined_answers_none() {
-        let mut cluster = Cluster::start(5).await;
+        let mut cluster = workers().await;
         cluster.cut(["n0"], ["n1", "n2", "n3", "n4"]);
         for is_answered in [true, false] {
             offer_work(cluster.node("n0"));
@@ -197,7 +220,7 @@ mod tests {
                 assert_eq!(answer.is_ok(), is_answered, "{key}");
             }
             cluster.kill("n0").await;
-            cluster.add("n0", |builder| builder).await;
+            cluster.add("n0", |builder| builder.tag("role", "worker")).await;
         }
     }
 }

@@ -17,6 +17,7 @@ import time
 import headcount
 
 COPIES = 2
+TAGS = {"role": "cache"}  # Agents and other services are members too, but must get no keys.
 
 
 class Cache:
@@ -38,18 +39,18 @@ class Cache:
         return {name: result.decode() for name, result in results.items() if isinstance(result, bytes)}
 
     def get(self, key: str) -> str | None:
-        for replica in self.node.assignment().replicas(key, COPIES):
+        for replica in self.node.assignment(**TAGS).replicas(key, COPIES):
             with contextlib.suppress(headcount.CallError, TimeoutError):
                 if value := self.node.call(replica, "get", key, repeatable=True, timeout=2):
                     return value.decode()
         return None
 
     def set(self, key: str, value: str) -> list[str]:
-        replicas = self.node.assignment().replicas(key, COPIES)
+        replicas = self.node.assignment(**TAGS).replicas(key, COPIES)
         return list(self.ask(replicas, "set", json.dumps([key, time.time(), value])))
 
     def counts(self) -> dict[str, str]:
-        return self.ask(self.node.members.serving(), "count")
+        return self.ask(self.node.members.serving(**TAGS), "count")
 
     def hand_over(self, change: headcount.AssignmentChange) -> None:
         for key, (written, value) in self.values.copy().items():
@@ -61,13 +62,13 @@ class Cache:
 
     def follow_assignment(self) -> None:
         with contextlib.suppress(headcount.NotRunningError):
-            for change in self.node.watch_assignment():
+            for change in self.node.watch_assignment(**TAGS):
                 self.hand_over(change)
                 print(f"{len(change.new)} serving, {len(self.values)} keys here")
 
 
 def main(zone: str, seed: str = "127.0.0.1:7946") -> None:
-    with headcount.blocking.Node(cluster="cache", zone=zone, seeds=[seed], serving="starting") as node:
+    with headcount.blocking.Node(cluster="cache", zone=zone, tags=TAGS, seeds=[seed], serving="starting") as node:
         cache = Cache(node)
         node.set_serving("serving")
         threading.Thread(target=cache.follow_assignment).start()

@@ -8,11 +8,11 @@ from headcount.testing import Cluster
 
 
 def is_mine_or_stop(node: headcount.Node, key: str) -> bool:
-    return node.owns(key)
+    return node.owns(key, role="cache")
 
 
 def is_mine_going_on_alone(node: headcount.Node, key: str) -> bool:
-    return node.owns(key) or node.doubt == "alone"
+    return node.owns(key, role="cache") or node.doubt == "alone"
 
 
 def answers(node):
@@ -22,10 +22,13 @@ def answers(node):
 
 async def test_a_lone_survivor_takes_all_keys_or_none_until_its_peers_return() -> None:
     async with Cluster(3) as cluster:
+        for member in cluster:
+            await member.change_tags(role="cache")
         node = cluster["n0"]
+        await cluster.until(lambda: len(node.assignment(role="cache")) == 3)
         share = sum(node.assignment().owner(str(key)).name == "n0" for key in range(100))
         assert answers(node) == (None, share, share)
-        assert not any(node.owns(str(key), role="cache") for key in range(100))
+        assert not any(node.owns(str(key), role="other") for key in range(100))
         events = node.events()
         cluster.cut(["n0"])
         await anext(event async for event in events if event.kind == "isolated")

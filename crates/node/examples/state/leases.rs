@@ -100,11 +100,11 @@ async fn ask(node: &Node, voters: &'static [&'static str]) -> Option<Vec<usize>>
 
 #[cfg(test)]
 mod tests {
-    use headcount::testing::Cluster;
     use rand::rngs::Xoshiro256PlusPlus;
     use rand::{RngExt, SeedableRng};
 
     use super::*;
+    use crate::shards::{holding_shards, start_cluster};
 
     const VOTERS: &[&str] = &["n0", "n1", "n2", "n3", "n4"];
 
@@ -118,7 +118,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn no_shard_has_two_owners_through_cuts_and_restarts() {
-        let mut cluster = Cluster::start(VOTERS.len()).await;
+        let mut cluster = start_cluster(VOTERS.len()).await;
         let mut all: Vec<_> = cluster.nodes().map(|node| Leases::start(node, VOTERS)).collect();
         cluster.until(|| owned_once(&all) == SHARDS).await;
         cluster.cut(&VOTERS[..2], &VOTERS[2..]);
@@ -135,7 +135,7 @@ mod tests {
                 2 => {
                     for name in some {
                         cluster.kill(name).await;
-                        all.push(Leases::start(&cluster.add(name, |it| it).await, VOTERS));
+                        all.push(Leases::start(&cluster.add(name, holding_shards).await, VOTERS));
                     }
                 }
                 _ => {}

@@ -9,13 +9,12 @@ mod rate_limit;
 mod shards;
 
 use headcount::Node;
-use headcount::testing::Cluster;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result {
-    let mut cluster = Cluster::start(3).await;
+    let mut cluster = shards::start_cluster(3).await;
     let nodes: Vec<Node> = cluster.nodes().cloned().collect();
 
     let mut passed = 0;

@@ -4,10 +4,28 @@
 //! suits a cache. `leases.rs` has shards that never have two owners.
 
 use headcount::store::Batch;
-use headcount::{Members, Name, Node};
+use headcount::testing::Cluster;
+use headcount::{Builder, Members, Name, Node};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) const SHARDS: usize = 16;
+
+/// Only members with this tag hold shards, because agents and other services are members too.
+const TAG: &str = "shards";
+
+pub(crate) fn holding_shards(builder: Builder) -> Builder {
+    builder.tag(TAG, "yes")
+}
+
+/// Starts the members n0, n1 and so on, which all hold shards.
+pub(crate) async fn start_cluster(size: usize) -> Cluster {
+    let mut cluster = Cluster::new(0);
+    for number in 0..size {
+        cluster.add(&format!("n{number}"), holding_shards).await;
+    }
+    cluster.agreement().await;
+    cluster
+}
 
 fn key(shard: usize) -> String {
     format!("shard/{shard}")
@@ -24,10 +42,11 @@ pub(crate) async fn serve(node: Node) {
     }
 }
 
-/// Rendezvous hashing: of all serving members, the one with the largest hash gets the shard. Only the shards of a member
-/// that died move.
+/// Rendezvous hashing: of all serving members with the tag, the one with the largest hash gets the shard. Only the shards
+/// of a member that died move.
 pub(crate) fn belongs_to(name: &str, shard: usize, members: &Members) -> bool {
-    let names = members.serving().map(|member| member.name().as_str());
+    let holders = members.serving().filter(|member| member.tags().contains_key(TAG));
+    let names = holders.map(|member| member.name().as_str());
     names.max_by_key(|name| xxh3_64(format!("{name}/{shard}").as_bytes())) == Some(name)
 }
 
@@ -55,14 +74,14 @@ pub(crate) fn holders(node: &Node) -> Vec<Option<Name>> {
 
 #[cfg(test)]
 mod tests {
-    use headcount::testing::Cluster;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn only_the_shards_of_a_dead_member_move() {
-        let mut cluster = Cluster::start(4).await;
+        let mut cluster = start_cluster(4).await;
         let nodes: Vec<Node> = cluster.nodes().cloned().collect();
+        cluster.add("agent", |builder| builder).await;
+        cluster.agreement().await;
         nodes.iter().for_each(|node| drop(tokio::spawn(serve(node.clone()))));
         let client = &nodes[0];
         cluster.until(|| holders(client).iter().all(Option::is_some)).await;

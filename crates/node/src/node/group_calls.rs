@@ -75,9 +75,9 @@ impl Node {
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # use std::time::Duration;
-    /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").start().await?;
+    /// # let node = headcount::Node::builder("doc").name("a").bind("127.0.0.1:0").tag("role", "cache").start().await?;
     /// # node.serve("get", |_| async { "paid".into() });
-    /// let assignment = node.assignment(|_| true);
+    /// let assignment = node.assignment(|member| member.tags().get("role").is_some_and(|role| role == "cache"));
     /// let mut results = node.call_each(assignment.replicas("order-7", 2), "get", "order-7", Duration::from_secs(1));
     /// while let Some((member, result)) = results.next().await {
     ///     if let Ok(value) = result {

@@ -45,7 +45,7 @@ mod _native {
         lead::Seat,
         members::Members,
         node::{Node, start},
-        ownership::{Assignment, Change},
+        ownership::{Assignment, Change, Ownership},
         ring::Ring,
         runtime::{pause, start_runtime},
         service::Reply,

@@ -18,7 +18,7 @@ use crate::heartbeat::{Reliability, reliabilities};
 use crate::lead::{self, LeaderRow};
 use crate::members::{EventRow, Members, Row};
 use crate::options::{Options, serving, with_ports};
-use crate::ownership::{Assignment, Change, with_tags};
+use crate::ownership::{Assignment, Change, Ownership, with_tags};
 use crate::runtime::{handle, spawn};
 use crate::seed_port::SeedPorts;
 use crate::source::{Source, Value};
@@ -163,6 +163,14 @@ impl Node {
 
     fn watch_assignment(&self, tags: Tags) -> PyResult<Source> {
         Ok(Source::stream(self.running()?.watch_assignment(with_tags(tags)).map(Change)))
+    }
+
+    fn watch_ownership(&self, tags: Tags, go_on_alone_after: Option<f64>) -> PyResult<Source> {
+        let mut changes = self.running()?.watch_ownership(with_tags(tags));
+        if let Some(seconds) = go_on_alone_after {
+            changes = changes.go_on_alone_after(duration("go_on_alone_after", seconds)?);
+        }
+        Ok(Source::stream(changes.map(Ownership)))
     }
 
     fn ready(&self) -> PyResult<Source> {

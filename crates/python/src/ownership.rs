@@ -1,8 +1,7 @@
 //! Key ownership. Replicas are returned by name, so that Python converts each member only once.
 
-use headcount::Member;
 use headcount::member::Tags;
-use headcount::ownership;
+use headcount::{Doubt, Member, ownership};
 use pyo3::prelude::*;
 
 use crate::members::Row;
@@ -48,6 +47,20 @@ impl Change {
 
     fn new_replicas(&self, key: &[u8], count: usize) -> Vec<&str> {
         names(self.0.new_replicas(key, count))
+    }
+}
+
+#[pyclass(frozen, module = "headcount._native")]
+pub(crate) struct Ownership(pub(crate) ownership::Ownership);
+
+#[pymethods]
+impl Ownership {
+    fn owns(&self, key: &[u8]) -> bool {
+        self.0.owns(key)
+    }
+
+    fn doubt(&self) -> Option<&'static str> {
+        self.0.doubt().map(Doubt::as_str)
     }
 }
 

@@ -58,3 +58,47 @@ def test_a_thread_follows_the_members_with_a_tag():
         changes = cluster["n0"].watch_assignment(role="cache")
         cluster["n1"].change_tags(role="cache")
         assert names(next(changes).new_replicas("key", 3)) == ["n1"]
+
+
+def summary(ownership):
+    return sum(map(ownership.owns, KEYS)), ownership.doubt
+
+
+async def until(changes, expected):
+    await anext(item async for item in changes if summary(item) == expected)
+
+
+async def test_the_ownership_follows_the_tagged_members_and_ends_with_no_key():
+    async with Cluster(2) as cluster:
+        node = cluster["n0"]
+        changes = node.watch_ownership(role="worker")
+        assert summary(await anext(changes)) == (0, None)
+        await node.change_tags(role="worker")
+        assert summary(await anext(changes)) == (len(KEYS), None)
+        await cluster["n1"].change_tags(role="worker")
+        shared = await anext(changes)
+        assert 0 < summary(shared)[0] < len(KEYS)
+        assert [shared.owns(key.encode()) for key in KEYS] == [node.owns(key, role="worker") for key in KEYS]
+        with pytest.raises(headcount.ConfigError, match="go_on_alone_after"):
+            node.watch_ownership(go_on_alone_after=-1)
+    assert [summary(item) async for item in changes] == [(0, "excluded")]
+
+
+async def test_only_the_stream_that_goes_on_alone_takes_every_key():
+    async with Cluster(2) as cluster:
+        node = cluster["n0"]
+        events, stopping, going_on = node.events(), node.watch_ownership(), node.watch_ownership(go_on_alone_after=0.2)
+        cluster.cut(["n0"])
+        await until(going_on, (0, "alone"))
+        await until(going_on, (len(KEYS), "alone"))
+        assert summary(await anext(stopping)) == (0, "alone")
+        assert not any(map(node.owns, KEYS))
+        changed = (event.details async for event in events if event.kind == "doubt_changed")
+        assert await anext(changed) == {"doubt": "alone"}
+        cluster.heal()
+        assert await anext(changed) == {"doubt": None}
+
+
+def test_a_thread_follows_the_ownership():
+    with BlockingCluster(1) as cluster:
+        assert summary(next(cluster["n0"].watch_ownership())) == (len(KEYS), None)

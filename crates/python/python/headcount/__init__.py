@@ -12,7 +12,7 @@ from . import _native, blocking, events, store
 from ._base import new_ticket
 from ._members import Member, Members, Serving, Status
 from ._node import Node, Seat
-from ._ownership import Assignment, AssignmentChange
+from ._ownership import Assignment, AssignmentChange, Ownership
 from ._records import Call, Health, Leader, Problem, Quorum, Reliability
 from ._ring import Move, Ring
 from ._wait import Stream
@@ -58,6 +58,7 @@ __all__ = [
     "NotDeliveredError",
     "NotRunningError",
     "OverloadedError",
+    "Ownership",
     "Problem",
     "Quorum",
     "Reliability",

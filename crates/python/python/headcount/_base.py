@@ -11,7 +11,7 @@ from typing import Literal
 from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name, to_names
 from ._members import LazyMembers, Member, Members, Serving, check_tags, member_of
-from ._ownership import Assignment, AssignmentChange
+from ._ownership import Assignment, AssignmentChange, Ownership
 from ._records import Health, Leader, Problem, Quorum, Reliability
 from ._ring import Ring
 from ._wait import Stream
@@ -142,7 +142,8 @@ class BaseNode:
         """Why `members` may not show the cluster, or None.
 
         "excluded": the node is evicted, has lost its name, waits to rejoin, or does not run. "joining": it has not
-        joined yet. "alone": it expects peers, but hears none. Later releases may add reasons.
+        joined yet. "alone": it expects peers, but hears none. Later releases may add reasons. The event
+        "doubt_changed" follows each change.
         """
         return "excluded" if self._started is None else self._started.doubt()
 
@@ -190,6 +191,19 @@ class BaseNode:
         """Follow the `assignment`, to hand keys over. A slow reader gets several changes as one."""
         check_tags(tags)
         return Stream(self._node.watch_assignment(tags), AssignmentChange)
+
+    def watch_ownership(self, /, *, go_on_alone_after: float | None = None, **tags: str) -> Stream[Ownership]:
+        """Follow the keys that this node `owns`, to start and stop the work for each key.
+
+        The stream yields the present `Ownership`, and a new one whenever the `assignment` or the `doubt` changes. A
+        slow reader gets only the latest. When the node stops, a last item owns no key.
+
+        With `go_on_alone_after`, a serving node with these tags takes every key once the stream has seen it "alone"
+        for that many seconds. A network partition then gives a key two owners. Nothing changes outside the stream:
+        the doubt stays "alone", and `owns` stays false.
+        """
+        check_tags(tags)
+        return Stream(self._node.watch_ownership(tags, go_on_alone_after), Ownership)
 
     def call_each(
         self, members: Iterable[Member | str], service: str, body: Data = b"", *, timeout: float = 5.0

@@ -80,6 +80,25 @@ class AssignmentChange:
         return f"<AssignmentChange from {self.old._names()} to {self.new._names()}>"
 
 
+class Ownership:
+    """The keys that a node owned at one moment. An item of `Node.watch_ownership`."""
+
+    def __init__(self, native: _native.Ownership) -> None:
+        self._native = native
+
+    @property
+    def doubt(self) -> str | None:
+        """The node's `doubt`. A node in doubt owns no key, unless it goes on alone."""
+        return self._native.doubt()
+
+    def owns(self, key: str | bytes, /) -> bool:
+        """Return whether the node owns a key."""
+        return self._native.owns(to_bytes(key))
+
+    def __repr__(self) -> str:
+        return f"<Ownership with doubt={self.doubt!r}>"
+
+
 def _checked(count: int) -> int:
     if count < 0:
         raise ConfigError(f"count: {count} is negative; use the number of copies of a key")

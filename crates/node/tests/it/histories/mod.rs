@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 
 use setup::Setup;
 use world::World;
-use wrong::Wrong;
+use wrong::{COUNTED_HISTORIES, Wrong};
 
 const PERIOD: Duration = Duration::from_secs(1);
 const DETECTION: Duration = Duration::from_secs(5);
@@ -50,10 +50,14 @@ fn the_doubt_fits_random_histories() {
     }
 
     eprintln!("samples with either answer, with doubt, without: {samples:?}");
-    for (kind, seeds) in kinds {
+    for (kind, seeds) in &kinds {
         eprintln!("{kind:?}: {} {seeds:?}", seeds.len());
     }
     assert!(failed == 0, "{failed} histories are wrong");
+    for (kind, seeds) in kinds {
+        let count = seeds.iter().filter(|seed| **seed < COUNTED_HISTORIES).count();
+        assert!(count <= kind.histories_max(), "{count} histories show {kind:?}");
+    }
 }
 
 async fn history(seed: u64) -> World {

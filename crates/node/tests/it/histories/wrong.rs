@@ -1,5 +1,8 @@
 //! The ways in which a node's doubt can contradict a history.
 
+/// The histories that `.ci/release histories` runs.
+pub(super) const COUNTED_HISTORIES: u64 = 2_000;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Wrong {
     NoDoubtBehindCut,
@@ -36,8 +39,23 @@ pub(super) enum Wrong {
 }
 
 impl Wrong {
-    /// Known limits are counted, but do not fail the test.
+    /// A known limit fails the test only if it exceeds its [ceiling](Wrong::histories_max).
     pub(super) fn is_known_limit(self) -> bool {
         self >= Wrong::LastOfItsSide
+    }
+
+    /// How many of the first [`COUNTED_HISTORIES`] may show this. Each ceiling is the measured count,
+    /// so a known limit cannot hide a new fault.
+    pub(super) fn histories_max(self) -> usize {
+        match self {
+            Wrong::LastOfItsSide => 91,
+            Wrong::RestartBehindFirewall => 70,
+            Wrong::SurvivorWithoutWills => 64,
+            Wrong::SessionsBehindFirewallWithoutWills => 9,
+            Wrong::BanEndsBehindCut => 4,
+            Wrong::CrashAfterLongStall | Wrong::FoundsBesidePeerThatLeft => 2,
+            Wrong::DeadPeerStaysLive => 1,
+            _ => 0,
+        }
     }
 }

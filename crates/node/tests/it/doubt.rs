@@ -84,6 +84,7 @@ impl Scene {
             "mute" => cluster.cut_one_way(["a"], PEERS),
             "reject" => cluster.reject(["a", "b", "c"], ["a", "b", "c"]),
             "heal" => cluster.heal(),
+            "agreement" => cluster.agreement().await,
             "second" => sleep(SECOND).await,
             "wait" => sleep(30 * SECOND).await,
             "hours" => sleep(3 * 3_600 * SECOND).await,
@@ -139,7 +140,7 @@ async fn each_state_has_its_doubt_and_its_keys() {
         // Killed containers lose their addresses before the verdict.
         ("peers wait kill-b kill-c second cut wait", sole),
         // The refusal says nothing about the next process.
-        ("peers wait leave-c wait kill-b second start-b second freeze-b wait", alone),
+        ("peers wait leave-c wait kill-b second start-b agreement freeze-b wait", alone),
         ("peers wait freeze-b wait leave-c wait", sole),
         ("peers wait leave-b freeze-c wait", alone),
         ("peers wait leave-b freeze-c wait hours", alone),
@@ -562,6 +563,22 @@ async fn an_event_follows_each_change_of_the_doubt_and_nothing_else() {
     let names = [alone, None, alone, None, alone, None, Some("excluded")];
     let document = |name| serde_json::json!({"event": "doubt_changed", "doubt": name});
     assert_eq!(documents, names.map(document));
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_follow_a_doubt_that_has_lasted_only_during_a_stall() {
+    let mut scene = Scene::after("peers wait freeze-a", Detector::Observers).await;
+    let node = scene.node().clone();
+    scene.cluster.until(|| node.doubt().is_some()).await;
+    let mut events = node.events();
+    scene.step("thaw-a").await;
+    scene.step("second").await;
+    let events = std::iter::from_fn(|| events.try_next());
+    let changes = events.filter(|event| matches!(event, Event::DoubtChanged { .. }));
+    assert_eq!(
+        Vec::from_iter(changes.map(|it| it.to_string())),
+        ["this node is in doubt: alone", "this node is no longer in doubt"]
+    );
 }
 
 #[tokio::test(start_paused = true)]

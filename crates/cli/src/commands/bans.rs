@@ -162,7 +162,9 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     };
     let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
     if is_live(&view, &name) {
-        let problem = "is up; `headcount evict` removes live members";
+        let problem = "is up; `headcount evict` removes live members, and bans them for an hour. \
+                       If the member's host is dead, add `--for 1s`, so that the member can rejoin \
+                       after a reboot";
         return Err(Failure::input(format!("member {name}"), problem));
     }
     let is_member = view.members.iter().any(|member| member.name == name);

@@ -18,7 +18,9 @@ fn an_operator_evicts_a_member_and_lets_it_return() {
     assert!(ok(&["bans"], &a).contains("nobody"));
     let refused = headcount(&["forget", "b", "--agent", &a.http]);
     assert_eq!(refused.code, Some(2));
-    assert!(refused.stderr.contains("headcount evict"), "{}", refused.stderr);
+    for advice in ["headcount evict", "--for 1s"] {
+        assert!(refused.stderr.contains(advice), "{}", refused.stderr);
+    }
 
     let refused = headcount(&["evict", "b", "--agent", &a.http]);
     assert_eq!(refused.code, Some(2));

@@ -66,7 +66,7 @@ pub struct OwnershipChanges {
 #[derive(Clone, Copy)]
 struct TimeAlone {
     /// When the stream first saw the node alone. Counting from the last contact would let a process
-    /// take every key as it wakes from a long pause, before it can hear its peers.
+    /// that was paused while it had contact take every key as it wakes, before it can hear its peers.
     since: Time,
     /// [`Shared::times_not_alone`] at that moment.
     times_not_alone: u64,
@@ -122,7 +122,7 @@ impl OwnershipChanges {
 
     /// How long the ownership lasts if no event arrives.
     fn time_until_check(&self, now: Time) -> Duration {
-        // The deadline may appear or move without an event, but then lies a detection time ahead.
+        // A deadline can appear without an event, but is then at least a detection time away.
         let detection_time = self.shared.report.load().parameters.detection_time;
         let until_deadline = |at: Time| if now < at { at.since(now) } else { OVERDUE_INTERVAL };
         let waits = [
@@ -193,6 +193,9 @@ impl Node {
     /// running.
     ///
     /// This is not a lock. A key's next owner does not wait until this node has stopped its work.
+    ///
+    /// The stream uses the timers of the runtime that started the node, and may report nothing while
+    /// that runtime is blocked. Other threads should also check [`Node::owns`] before each unit of work.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

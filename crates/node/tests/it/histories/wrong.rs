@@ -45,7 +45,7 @@ impl Wrong {
     }
 
     /// How many of the first [`COUNTED_HISTORIES`] may show this. Each ceiling is the measured count,
-    /// so a known limit cannot hide a new fault.
+    /// so the long run fails if a known limit becomes more frequent.
     pub(super) fn histories_max(self) -> usize {
         match self {
             Wrong::LastOfItsSide => 91,

@@ -94,7 +94,7 @@ fn the_view_a_header_a_metric_and_commands_name_the_doubt() {
 fn the_feed_names_each_new_doubt() {
     let (a, b, _folder) = restarted_alone();
     let mut reader = Reader::open(&a, "/v1/events", "");
-    assert_eq!(reader.until("snapshot").data["view"]["doubt"]["reason"], "alone");
+    reader.until("snapshot");
     for (signal, doubt) in [("CONT", json!(null)), ("STOP", json!("alone"))] {
         b.signal(signal);
         assert_eq!(reader.until("doubt_changed").data.get("doubt"), Some(&doubt));

@@ -79,7 +79,7 @@ struct Guard {
 /// Runs until `headcount lead` says so, or has died. Then the service is demoted.
 ///
 /// # Errors
-/// At its start, no agent answers. Or the lock cannot be used.
+/// At its start, no agent answers. Or the lock or the `--state` file cannot be used.
 pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     log_queue::start(Format::Text)?;
     // A signal to all processes of a unit must not end the guard: `headcount lead` tells it when to stop.
@@ -115,12 +115,14 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let term = RandomState::new().hash_one(time_since_boot());
     let follows = rules.follows || rules.replication.is_some();
     let path = state.as_ref().unwrap_or(&paths.state);
-    let (duty, saver) = open_state(path, state.is_none(), &commands.group, last.is_some())
-        .map_err(|error| Failure::input(format!("state {}", path.display()), error))?;
+    let (duty, saver, state_error) =
+        open_state_or_ignore(path, state.is_none(), &commands.group, last.is_some())?;
     let now = time_since_boot();
     let mut service = Service::new(now, rules, term, last, resumes).with_duty(now, duty);
     let mut warnings = BTreeMap::new();
-    if cleanup {
+    if state_error.is_some() {
+        service.stop("the --state file is unusable");
+    } else if cleanup {
         service.stop("--cleanup");
     } else if let Some(warning) = commands.missing_programs() {
         say(&commands.group, &warning);
@@ -145,7 +147,28 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         member: None,
     };
     guard.report_survivors(survivors);
-    serve(guard, service, orders, follows, !resumes && !cleanup).await
+    let may_fail = !resumes && !cleanup && state_error.is_none();
+    serve(guard, service, orders, follows, may_fail).await?;
+    state_error.map_or(Ok(()), Err)
+}
+
+/// Opens the `--state` file. A service with a lease record may be the primary, and must be demoted
+/// before the guard exits. An unusable file is then never written, and its error is returned as a value.
+fn open_state_or_ignore(
+    path: &Path,
+    is_default: bool,
+    group: &str,
+    has_seat: bool,
+) -> Result<(Duty, Saver, Option<Failure>), Failure> {
+    let unusable = |error| Failure::input(format!("state {}", path.display()), error);
+    match open_state(path, is_default, group, has_seat) {
+        Ok((duty, saver)) => Ok((duty, saver, None)),
+        Err(error) if has_seat => {
+            let saver = Saver::start(Duty::Active, |_| false).map_err(unusable)?;
+            Ok((Duty::Active, saver, Some(unusable(error))))
+        }
+        Err(error) => Err(unusable(error)),
+    }
 }
 
 /// Reads the `--state` file, and starts the thread that writes it.

@@ -159,6 +159,35 @@ fn a_state_file_that_cannot_be_written_does_not_prevent_a_demotion() {
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn an_unusable_state_file_is_refused_only_after_the_demotion() {
+    // Without a successor, `lead` replaces its guard.
+    for successor in [None, Some(&["--cleanup"][..]), Some(&[])] {
+        let voter = Voter::start();
+        let state = format!("{}/state", voter.path());
+        let mut program = voter.candidate_with(&["--state", &state]);
+        leads(&voter);
+        eventually("the file is written", || voter.written("state") == "active\n");
+        voter.write("state", "damaged");
+
+        let first_guard = guard(&program).expect("it has a guard");
+        if successor.is_some() {
+            assert!(signal("STOP", program.id()));
+        }
+        assert!(signal("KILL", first_guard));
+        if let Some(options) = successor {
+            program.kill();
+            program = voter.candidate_with(&[&["--state", &state], options].concat());
+        }
+
+        program.says("has not written this");
+        assert_eq!(program.wait(), Some(2), "{successor:?}");
+        assert!(voter.written("log").ends_with("\ndemoted\n"), "{successor:?}");
+        assert_eq!(voter.written("state"), "damaged");
+    }
+}
+
 #[test]
 fn a_second_program_is_refused_however_it_spells_the_address_of_the_agent() {
     let voter = Voter::start();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use headcount::{Node, Problem, ProblemKind};
 
 use crate::api::groups::{FINDINGS_PREFIX, Findings, WARNINGS_PER_HOOK, printable};
+use crate::child::redact_tickets;
 
 /// `--check` and `--position` can warn, and `headcount lead` has three warnings of its own.
 const WARNINGS_MAX: usize = 2 * WARNINGS_PER_HOOK + 3;
@@ -19,7 +20,12 @@ pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Dura
     let (store, key) = (node.store(), format!("{FINDINGS_PREFIX}{group}"));
     // A full store is ignored, because the findings are only for display.
     if *findings != Findings::default() {
-        let text = serde_json::to_string(findings).unwrap_or_default();
+        // An older `headcount lead` sends tickets, and every user of every host can read the store.
+        let findings = Findings {
+            warnings: findings.warnings.iter().map(|warning| redact_tickets(warning)).collect(),
+            failure: findings.failure.as_deref().map(redact_tickets),
+        };
+        let text = serde_json::to_string(&findings).unwrap_or_default();
         let _ = store.set_for(key, text, LIFETIME + lease);
     } else if store.get(node.name(), &key).is_some() {
         let _ = store.delete(key);

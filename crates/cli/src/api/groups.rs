@@ -4,6 +4,8 @@ use headcount_lead::ledger::{Report, Rule};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::child::redact_tickets;
+
 /// Maximum number of hosts in a group. Their names are in the voters' log.
 const HOSTS_MAX: usize = 64;
 
@@ -118,9 +120,9 @@ pub(crate) fn nobody_leads(group: &str) -> String {
     format!("nobody leads {group}: ")
 }
 
-/// One line of at most [`WARNING_BYTES`], without terminal escapes.
+/// One line of at most [`WARNING_BYTES`], without terminal escapes and tickets.
 pub(crate) fn printable(text: &str) -> String {
-    let text = text.replace(char::is_control, " ");
+    let text = redact_tickets(text).replace(char::is_control, " ");
     let text = text.trim();
     text[..text.floor_char_boundary(WARNING_BYTES)].to_owned()
 }

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 pub(crate) use descendants::{Descendants, MARK, Survivors, finish_searches};
 pub(crate) use killer::Killer;
 pub(crate) use process::Process;
-pub(crate) use tickets::without_tickets;
+pub(crate) use tickets::{redact_tickets, without_tickets};
 
 /// This many bytes of the output are kept, from its end, and the rest of a ticket that reaches into them.
 const OUTPUT_BYTES: usize = 1_000;
@@ -39,7 +39,7 @@ pub(crate) struct Child {
     stderr: Output,
 }
 
-/// How a command has ended, with the end of its output.
+/// How a command has ended, with the end of its output. Tickets in that output are redacted.
 pub(crate) struct Exit {
     pub(crate) status: ExitStatus,
     pub(crate) stdout: String,
@@ -48,6 +48,8 @@ pub(crate) struct Exit {
 
 impl Child {
     /// Starts a command. The two functions get its output as it arrives, and must not block.
+    ///
+    /// `on_stderr` gets no ticket. `on_stdout` gets the bytes unchanged, because they may be a reply.
     pub(crate) fn start(
         command: &mut Command,
         on_stdout: impl FnMut(&[u8]) + Send + 'static,
@@ -63,7 +65,8 @@ impl Child {
         let pipes: Vec<_> = pipes.into_iter().flatten().collect();
         let descendants = process.id().and_then(|id| Descendants::of(id, mark, &pipes));
         let stdout = Output::read(process.stdout.take(), on_stdout);
-        let stderr = Output::read(process.stderr.take(), on_stderr);
+        let mut filter = tickets::Filter::new(on_stderr);
+        let stderr = Output::read(process.stderr.take(), move |bytes| filter.write(bytes));
         let killer = Killer::new(group, descendants);
         Ok(Child { process, killer, survivors: Survivors::default(), stdout, stderr })
     }
@@ -157,7 +160,7 @@ impl Output {
         if !self.reader.is_finished() {
             let _ = timeout(OUTPUT_TIME, &mut self.reader).await;
         }
-        String::from_utf8_lossy(&locked(&self.last)).into_owned()
+        redact_tickets(&String::from_utf8_lossy(&locked(&self.last)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Keeps tickets out of the logged output of a command, which arrives in pieces and need not be text.
+//! Keeps tickets out of the output of a command, which arrives in pieces and need not be text.
 //!
 //! A ticket has the same form as in `headcount::text::redact`. Keys stay, because hashes look like them.
 
@@ -13,8 +13,15 @@ const HELD_BYTES_MAX: usize = 4_096;
 
 /// Passes one stream on to `log`, with its tickets replaced.
 pub(crate) fn without_tickets(log: fn(&[u8])) -> impl FnMut(&[u8]) + Clone + Send + 'static {
-    let mut filter = Filter { log, state: State::Prefix(0), held: Vec::new() };
+    let mut filter = Filter::new(log);
     move |bytes: &[u8]| filter.write(bytes)
+}
+
+/// Replaces the tickets in a whole text. Call it before cutting the text, which could split a ticket.
+pub(crate) fn redact_tickets(text: &str) -> String {
+    let mut redacted = Vec::with_capacity(text.len());
+    Filter::new(|bytes: &[u8]| redacted.extend_from_slice(bytes)).write(text.as_bytes());
+    String::from_utf8_lossy(&redacted).into_owned()
 }
 
 /// Moves a cut back to the start of the ticket that it would split. Without its prefix, a ticket is not redacted.
@@ -39,15 +46,20 @@ enum State {
     Ticket,
 }
 
+/// Passes a stream on with its tickets replaced. Dropping the filter ends the stream.
 #[derive(Clone)]
-struct Filter {
-    log: fn(&[u8]),
+pub(super) struct Filter<F: FnMut(&[u8])> {
+    pass_on: F,
     state: State,
     held: Vec<u8>,
 }
 
-impl Filter {
-    fn write(&mut self, bytes: &[u8]) {
+impl<F: FnMut(&[u8])> Filter<F> {
+    pub(super) fn new(pass_on: F) -> Filter<F> {
+        Filter { pass_on, state: State::Prefix(0), held: Vec::new() }
+    }
+
+    pub(super) fn write(&mut self, bytes: &[u8]) {
         let mut out = Vec::with_capacity(bytes.len());
         for byte in bytes {
             self.state = self.step(*byte, &mut out);
@@ -58,7 +70,7 @@ impl Filter {
             out.append(&mut self.held);
         }
         if !out.is_empty() {
-            (self.log)(&out);
+            (self.pass_on)(&out);
         }
     }
 
@@ -89,10 +101,10 @@ impl Filter {
     }
 }
 
-impl Drop for Filter {
+impl<F: FnMut(&[u8])> Drop for Filter<F> {
     fn drop(&mut self) {
         if !self.held.is_empty() {
-            (self.log)(&self.held);
+            (self.pass_on)(&self.held);
         }
     }
 }

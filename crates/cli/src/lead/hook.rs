@@ -41,7 +41,7 @@ use tokio::process::Command;
 use super::lock::Lock;
 use super::unfinished;
 use super::warnings::{self, Warnings};
-use crate::child::{Child, Descendants, Killer, MARK, Survivors, without_tickets};
+use crate::child::{Child, Descendants, Killer, MARK, Survivors};
 use crate::log_queue;
 
 /// An error message has at most this many lines of the output.
@@ -75,10 +75,9 @@ impl Running {
         process.stdin(lock.share()?);
         let warnings = Arc::new(Mutex::new(Warnings::default()));
         let shared = Arc::clone(&warnings);
-        let mut log = without_tickets(log_queue::write_output);
         let on_stderr = move |bytes: &[u8]| {
             if logs_stderr {
-                log(bytes);
+                log_queue::write_output(bytes);
             }
             shared.lock().unwrap_or_else(PoisonError::into_inner).read(bytes);
         };

@@ -126,7 +126,7 @@ impl Command {
     ) -> Result<Running, String> {
         let start = |command: &mut tokio::process::Command| {
             command.args(&self.arguments).envs(variables.iter().cloned()).stdin(Stdio::piped());
-            Child::start(command, on_stdout.clone(), without_tickets(self.log))
+            Child::start(command, on_stdout.clone(), self.log)
         };
         // The shell does not parse the arguments.
         let start_in_shell = |script: &str| {

@@ -42,6 +42,39 @@ fn a_ticket_in_the_output_of_a_hook_is_redacted_even_where_the_quote_is_cut() {
 }
 
 #[test]
+fn the_store_gets_no_ticket_from_a_failed_hook_or_a_warning() {
+    let voter = crate::lead::Voter::start();
+    let ticket = format!("hc1_{}", "Abcd".repeat(20));
+    let check = format!("echo headcount-warning: {ticket} >&2; echo uses {ticket} >&2; false");
+    let _candidate = voter.candidate_with(&["--check", &check]);
+    let keys = || voter.agent.get("/v1/state").to_string();
+    eventually("both are published", || keys().contains("warnings") && keys().contains("uses"));
+    let keys = keys();
+    assert!(keys.matches("[secret]").count() == 2 && !keys.contains("Abcd"), "{keys}");
+}
+
+#[test]
+fn a_failed_handler_quotes_no_ticket_and_a_reply_keeps_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = format!("{}/socket", folder.path().display());
+    let _agent = Agent::start("a", &["--socket", &socket]);
+    let (agent, ticket) = (format!("--agent=unix:{socket}"), format!("hc1_{}", "Abcd".repeat(20)));
+    for (name, format, ending, quote) in [
+        ("raw", "raw", ">&2; false", "[secret]"),
+        ("serf", "serf", "; false", "[secret]"),
+        ("reply", "serf", "", &ticket),
+    ] {
+        let script = format!("echo uses {ticket} {ending}");
+        let serve = ["serve", name, &agent, "--allow-plain", "--format", format];
+        let mut handler =
+            headcount_tests::spawn(&[], &[&serve[..], &["--", "sh", "-c", &script]].concat());
+        handler.says("serving");
+        let results = headcount(&["call", name, &agent, "--json"]).stdout;
+        assert!(results.contains(&format!("uses {quote}")), "{results}");
+    }
+}
+
+#[test]
 fn a_name_in_the_form_of_a_key_is_redacted_only_if_no_member_has_it() {
     let agent = Agent::join("a", &[]);
     let member = Agent::join(HASH, &[&agent.gossip]);

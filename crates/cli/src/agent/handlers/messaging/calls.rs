@@ -19,6 +19,7 @@ use crate::agent::handlers::App;
 use crate::agent::handlers::change::parse;
 use crate::agent::handlers::error::Refusal;
 use crate::api::messaging::{self, CallEvent, Payload};
+use crate::child::redact_tickets;
 use crate::filter::Filter;
 use crate::show::state::State as MemberState;
 use crate::show::verdict::Distrust;
@@ -97,7 +98,8 @@ fn describe(member: String, result: Result<Bytes, CallError>, late_at: Instant) 
             CallEvent::NoHandler { member }
         }
         Err(CallError::Service { failure: CallFailure::Failed(error), .. }) => {
-            CallEvent::Failed { member, error }
+            // The handler may be any program, or belong to an older release.
+            CallEvent::Failed { member, error: redact_tickets(&error) }
         }
         Err(CallError::Node(NodeError::NoAnswer { .. }) | CallError::Closed { .. })
             if Instant::now() >= late_at =>

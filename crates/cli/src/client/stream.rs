@@ -38,6 +38,7 @@ pub(crate) async fn follow(
                 while let Some(event) = stream.next().await {
                     last_id = event.id.or(last_id);
                     show(&event.data)?;
+                    output::stop_if_closed()?;
                 }
                 output::note("the agent ended the connection; trying again");
             }

@@ -68,6 +68,7 @@ async fn poll(
     show(&snapshot.to_string())?;
     let mut lost_at: Option<Instant> = None;
     loop {
+        output::stop_if_closed()?;
         sleep(POLL_INTERVAL).await;
         match Polled::of(node).await {
             Ok(after) => {

@@ -46,6 +46,7 @@ pub(crate) async fn run(
     } else {
         output::line(&fitted(&text))?
     }
+    output::stop_if_closed()?;
     let interact = async {
         // The cluster outlives a terminal that fails.
         if let Some(descriptors) = for_prompt

@@ -121,13 +121,13 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let pace = if args.fast || !screen.is_live() { Pace::Fast } else { Pace::ForReaders };
     let mut demo = Demo::new(&args, pace, screen);
     let (outcome, result) = demo.run(&args).await;
-    let printed = match (args.json, &result) {
-        (_, Err(Failure::Input(_) | Failure::Closed)) => Ok(()),
+    match (args.json, &result) {
+        (_, Err(Failure::Input(_))) => Ok(()),
         (true, _) => output::json(&outcome),
         (false, Ok(())) if !args.keep => output::raw(&fitted(&(outcome.summary() + &next_steps()))),
         (false, _) => output::raw(&fitted(&outcome.summary())),
-    };
-    result.and(printed)?;
+    }?;
+    result?;
     if let Some(listener) = listener {
         return keep::run(demo.cluster, listener, for_prompt, program(), args.json).await;
     }

@@ -50,7 +50,7 @@ impl Screen {
         }
         let text = format!("{}{}\n", self.erase(), fitted(&paint(text)));
         self.drawn_at = None;
-        self.write(&text)
+        output::raw(&text)
     }
 
     /// Redraws the table in place, on a terminal and at most once per [`REDRAW_EVERY`].
@@ -64,7 +64,7 @@ impl Screen {
         let text = format!("{}\x1b[?7l{table}\x1b[?7h\n", self.erase());
         self.drawn_lines = table.lines().count();
         self.drawn_at = Some(Instant::now());
-        self.write(&text)
+        output::raw(&text)
     }
 
     /// Shows the table after a step: in place on a terminal, otherwise among the lines.
@@ -80,19 +80,7 @@ impl Screen {
     pub(crate) fn end(&mut self) -> Result<(), Failure> {
         match std::mem::take(&mut self.drawn_lines) {
             0 => Ok(()),
-            _ => self.write("\n"),
-        }
-    }
-
-    /// Writes `text`. If the reader has closed the output, the demo continues silently, because its
-    /// result determines the exit code.
-    fn write(&mut self, text: &str) -> Result<(), Failure> {
-        match output::raw(text) {
-            Err(Failure::Closed) => {
-                self.mode = Mode::Silent;
-                Ok(())
-            }
-            result => result,
+            _ => output::raw("\n"),
         }
     }
 

@@ -60,23 +60,21 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         parameters.map(|(name, value)| format!("{name}={}", escape(&value))).collect();
     let path = format!("/v1/services/{}/call?{}", escape(&args.name), query.join("&"));
     let mut stream = Stream::request(&agent, Method::POST, &path, request).await?;
-    let (mut summary, mut printed) = (Summary::default(), Ok(()));
+    let mut summary = Summary::default();
     while let Some(event) = stream.next_json::<CallEvent>().await {
         summary.record(&event);
-        // The exit code needs all results, even if the reader has gone, as `head` does.
-        printed = printed.and_then(|()| match event {
-            event if args.json => payload::print_json(&event),
-            CallEvent::Answer { member, payload } => payload::print(&member, &payload.into_bytes()),
-            _ => Ok(()),
-        });
+        match event {
+            event if args.json => payload::print_json(&event)?,
+            CallEvent::Answer { member, payload } => {
+                payload::print(&member, &payload.into_bytes())?
+            }
+            _ => {}
+        }
     }
     if !args.json {
         summary.lines().for_each(|line| output::note(&escape_controls(&line)));
     }
-    match printed {
-        Ok(()) | Err(Failure::Closed) => summary.result(),
-        failure => failure,
-    }
+    summary.result()
 }
 
 #[derive(Default)]

@@ -17,6 +17,7 @@ use crate::api::messaging::{self, TopicEvent};
 use crate::client::{Agent, escape};
 use crate::failure::Failure;
 use crate::log_queue;
+use crate::output;
 use crate::runner::log::say;
 use crate::runner::{self, Command};
 use crate::show::format::{list, plural};
@@ -218,7 +219,7 @@ impl Subscriber {
             }
             _ => {}
         }
-        Ok(())
+        output::stop_if_closed()
     }
 
     async fn deliver(

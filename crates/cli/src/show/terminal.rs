@@ -143,7 +143,7 @@ pub(crate) fn remark(text: &str) {
 /// Prints sentences to the standard output.
 ///
 /// # Errors
-/// [`Failure::Closed`] if the reader has closed the output.
+/// The output cannot be written, as on a full disk.
 pub(crate) fn say(text: &str) -> Result<(), Failure> {
     output::line(&Terminal::now().wrap(text, 2))
 }

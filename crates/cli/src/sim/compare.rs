@@ -97,13 +97,13 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }
     }
     let comparison = compare(&a, &b, args);
-    let printed = if args.json {
-        output::json(&comparison)
+    if args.json {
+        output::json(&comparison)?;
     } else {
-        output::raw(&fitted(&comparison.describe()))
-    };
+        output::raw(&fitted(&comparison.describe()))?;
+    }
     match comparison.broken.len() {
-        0 => printed,
+        0 => Ok(()),
         broken => Err(Failure::Unmet(format!("{broken} runs broke before their end"))),
     }
 }

@@ -80,6 +80,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             output::raw(&fitted(
                 &new.iter().map(|entry| entry.describe(&scenario) + "\n").collect::<String>(),
             ))?;
+            output::stop_if_closed()?;
         }
     }
     for (flag, label) in [("--node", &args.node), ("--member", &args.member)] {

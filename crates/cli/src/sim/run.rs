@@ -78,18 +78,18 @@ struct Moment {
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let scenario = args.source.load()?;
     let run = play(&scenario, args.seed, &times(&scenario, &args.at)?)?;
-    let printed = match args.json {
-        true => output::json(&run),
+    match args.json {
+        true => output::json(&run)?,
         false => {
             let plot = scenario.replay(args.seed).replacen("sim run", "sim plot", 1);
             let text = run.describe(args.metrics, &Terminal::now());
-            output::line(&fitted(&format!("{text}\nto watch this run in a browser: {plot}")))
+            output::line(&fitted(&format!("{text}\nto watch this run in a browser: {plot}")))?;
         }
-    };
+    }
     let report = &run.report;
     SkippedChecks::of(&report.checks).warn(&report.scenario);
     if report.outcome().is_good() {
-        return printed;
+        return Ok(());
     }
     // On a small screen, the checks have scrolled away.
     let failed: Vec<&str> =

@@ -122,14 +122,14 @@ struct Unexpected<'a> {
 pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let scenarios = scenarios(args)?;
     let sweep = sweep(&scenarios, args)?;
-    let printed = match args.json {
-        true => output::json(&sweep),
-        false => output::raw(&fitted(&sweep.describe(args.hashes.as_deref()))),
-    };
+    match args.json {
+        true => output::json(&sweep)?,
+        false => output::raw(&fitted(&sweep.describe(args.hashes.as_deref())))?,
+    }
     sweep.scenarios.iter().for_each(|row| row.skipped_checks.warn(row.scenario));
     let differ = sweep.hashes.as_ref().map_or(0, Comparison::differ);
     match (sweep.failures.len(), differ) {
-        (0, 0) => printed,
+        (0, 0) => Ok(()),
         (0, differ) => Err(Failure::Unmet(format!("{differ} trace hashes differ"))),
         (unexpected, _) => {
             Err(Failure::Unmet(format!("{unexpected} of {} runs failed", sweep.counts.runs)))

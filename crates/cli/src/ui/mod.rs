@@ -60,6 +60,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let stop = watch::Sender::new(false);
     let _server = http::serve(listener, routes(Poller::new(node)), &stop);
     output::line(&format!("http://{address} shows the view of {name}; Ctrl-C stops it"))?;
+    output::stop_if_closed()?;
     signals.next().await;
     Ok(())
 }

@@ -118,6 +118,7 @@ impl Handler {
         let Some(command) = &self.command else {
             if self.file.is_none() {
                 output::raw(&self.document(selection)?)?;
+                output::stop_if_closed()?;
             }
             return Ok(Ok(()));
         };

@@ -8,6 +8,7 @@ mod agent;
 mod api;
 mod bad_input;
 mod checks;
+mod closed_output;
 mod compare;
 mod configuration;
 #[cfg(all(target_os = "linux", feature = "system-tests"))]

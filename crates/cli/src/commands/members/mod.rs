@@ -131,6 +131,7 @@ async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
                 Err(failure) => return Err(failure),
             };
             output::raw(&frame(&picture, &Terminal::now()))?;
+            output::stop_if_closed()?;
             sleep(WATCH_EVERY).await;
         }
     };

@@ -154,9 +154,12 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if !args.json && Terminal::now().height.is_some() {
         remark("open this file in a browser:");
     }
-    let printed = if args.json { output::json(&plot) } else { output::line(&plot.page) };
+    match args.json {
+        true => output::json(&plot)?,
+        false => output::line(&plot.page)?,
+    }
     match broken.len() {
-        0 => printed,
+        0 => Ok(()),
         broken => Err(Failure::Unmet(format!("{broken} runs broke before their end"))),
     }
 }

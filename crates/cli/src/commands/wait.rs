@@ -3,10 +3,14 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use headcount::inspector::DoubtView;
+use headcount::view::View;
+use headcount::{Problem, ProblemKind};
 use humantime::format_duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::restarts::CaughtUp;
+use crate::api::vitals::ViewWithVitals;
 use crate::client::source::{Source, SourceArgs};
 use crate::client::survey::Survey;
 use crate::failure::Failure;
@@ -80,7 +84,12 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     loop {
         let began = Instant::now();
         let missing = match attempt(&args, &source, deadline.max(began + ATTEMPT_MIN)).await {
-            Ok(reached) => return output::line(&reached),
+            Ok(Reached { text, warning }) => {
+                if let Some(warning) = warning {
+                    remark(&warning);
+                }
+                return output::line(&text);
+            }
             Err(Failure::Unmet(missing) | Failure::NoAnswer(missing)) => missing,
             Err(failure) => return Err(failure),
         };
@@ -99,11 +108,49 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     }
 }
 
-/// Says what was reached. [`Failure::Unmet`] and [`Failure::NoAnswer`] say what is missing.
-async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<String, Failure> {
+/// What a successful wait prints.
+struct Reached {
+    text: String,
+    warning: Option<String>,
+}
+
+/// [`Failure::Unmet`] and [`Failure::NoAnswer`] say what is missing.
+async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Reached, Failure> {
     let silent = |_| Failure::Unmet("the agent or node has not answered".to_owned());
-    let view = timeout_at(deadline, source.view_for_text()).await.map_err(silent)??;
-    if let Some(distrust) = distrust(&view, &Terminal::PLAIN) {
+    let ViewWithVitals { mut view, doubt, .. } =
+        timeout_at(deadline, source.view_with_vitals()).await.map_err(silent)??;
+    source.suggest_in(&mut view);
+
+    let text = check(args, source, &view, deadline).await?;
+    Ok(Reached { text, warning: alone_warning(&view, doubt.as_ref()) })
+}
+
+/// This is no failure, because scripts start hosts one after the other, and wait for each.
+fn alone_warning(view: &View, doubt: Option<&DoubtView>) -> Option<String> {
+    // A restarted node whose peers refuse connections has such a problem, but no doubt.
+    let names_peers = |problem: &&Problem| {
+        problem.is(ProblemKind::Alone) || problem.is(ProblemKind::OldPeersSilent)
+    };
+    let finding = match view.problems.iter().find(names_peers) {
+        Some(problem) => &problem.message,
+        // Releases up to 0.1.9 have no such problem.
+        None if doubt.is_some_and(|doubt| doubt.silent_peers > 0) => "it hears none of its peers",
+        None => return None,
+    };
+    Some(format!(
+        "warning: {} is alone: {finding}; pass --members to wait for the peers",
+        view.node
+    ))
+}
+
+/// Says which conditions hold, if all do.
+async fn check(
+    args: &Args,
+    source: &Source,
+    view: &View,
+    deadline: Instant,
+) -> Result<String, Failure> {
+    if let Some(distrust) = distrust(view, &Terminal::PLAIN) {
         return Err(Failure::Unmet(distrust));
     }
     let mut live = plural(view.live as u64, "live member");
@@ -131,14 +178,14 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Stri
     if !args.converged {
         return Ok(live);
     }
-    let mut survey = Survey::new(source, &view, None, deadline);
+    let mut survey = Survey::new(source, view, None, deadline);
     survey.finish().await;
     // Dead members take the whole deadline, which only the last attempt should pay.
     if survey.views.is_converged() {
         survey.ask_down_members();
         survey.finish().await;
     }
-    match (survey.views.is_converged(), partition(&view)) {
+    match (survey.views.is_converged(), partition(view)) {
         (true, None) => Ok(format!("{live}, converged")),
         (true, Some(problem)) => Ok(format!("{live}, converged on this side; {}", problem.message)),
         (false, _) => Err(Failure::Unmet(survey.views.text(&Terminal::PLAIN))),

@@ -103,6 +103,36 @@ fn the_feed_names_each_new_doubt() {
 }
 
 #[test]
+fn wait_passes_on_an_agent_that_is_alone_and_names_the_silent_peers() {
+    let (a, b, _folder) = restarted_alone();
+    let wait = |[flag, address]: [&str; 2]| {
+        let ended = headcount(&["wait", "--converged", flag, address]);
+        assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+        ended.stderr
+    };
+    for warning in sources(&a).map(wait) {
+        let parts = ["warning: a is alone", "(b)", "--members"];
+        assert!(parts.iter().all(|part| warning.contains(part)), "{warning}");
+    }
+
+    b.signal("CONT");
+    await_doubt(&a, None);
+    assert_eq!(sources(&a).map(wait), ["", ""]);
+}
+
+#[test]
+fn wait_names_a_saved_peer_whose_host_refuses_connections() {
+    let (mut a, b, folder) = restarted_alone();
+    a.signal("TERM");
+    a.wait();
+    b.kill();
+    let a = Agent::start("a", &["--state", &format!("{}/state", folder.path().display())]);
+    await_doubt(&a, None);
+    let ended = headcount(&["wait", "--agent", &a.http]);
+    assert!(ended.code == Some(0) && ended.stderr.contains("answers (b)"), "{}", ended.stderr);
+}
+
+#[test]
 fn health_fails_while_a_restarted_agent_expects_peers_and_has_met_none() {
     let (a, b, _folder) = restarted_alone();
     for (command, code) in [("health", 1), ("doctor", 1), ("members", 0), ("view", 0)] {

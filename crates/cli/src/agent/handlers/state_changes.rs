@@ -20,6 +20,9 @@ use super::pieces::Pieces;
 use super::state::PrefixQuery;
 use crate::api::state::{KeyChange, KeyValue};
 
+/// A snapshot of at most this many keys is a copy.
+const COPIED_KEYS_MAX: usize = 1_024;
+
 /// Follows the keys that members write, as server-sent events. The first is a snapshot of all
 #[utoipa::path(
     get,
@@ -58,7 +61,7 @@ type KeyId = (Option<Name>, Key);
 /// All keys after the recorded changes. The store may be ahead of these.
 type Keys = BTreeMap<KeyId, Bytes>;
 
-/// Snapshots share the inner `Arc`. A change copies the keys only while a snapshot is being sent.
+/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is being sent.
 type SharedKeys = Arc<Mutex<Arc<Keys>>>;
 
 impl StateChanges {
@@ -91,7 +94,7 @@ impl Source for FollowedKeys {
     }
 
     fn snapshot(&self, event: EventId, _: u64) -> Pieces {
-        let snapshot = Arc::clone(&lock(&self.keys));
+        let snapshot = share_or_copy(&lock(&self.keys), &self.prefix);
         let prefix = self.prefix.clone();
         let mut after: Bound<KeyId> = Bound::Unbounded;
         let keys = std::iter::from_fn(move || {
@@ -120,6 +123,17 @@ impl Source for FollowedKeys {
             fill(event, &change)
         })
     }
+}
+
+/// Keys that include those with this prefix. A small selection is copied, because sharing would make the
+/// next change copy all keys.
+fn share_or_copy(keys: &Arc<Keys>, prefix: &str) -> Arc<Keys> {
+    let selected = keys.iter().filter(|((_, key), _)| key.starts_with(prefix));
+    let selected = Vec::from_iter(selected.take(COPIED_KEYS_MAX + 1));
+    if selected.len() > COPIED_KEYS_MAX {
+        return Arc::clone(keys);
+    }
+    Arc::new(selected.into_iter().map(|(id, value)| (id.clone(), value.clone())).collect())
 }
 
 /// Applies changes to the keys, and records which ones have changed.
@@ -185,4 +199,21 @@ fn put(keys: &mut Keys, key: KeyId, value: Option<Bytes>) -> KeyId {
 fn fill(event: EventId, change: &KeyChange) -> Pieces {
     // Text is always valid JSON.
     event.with_json(None, &serde_json::to_string(change).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_selection_shares_the_keys() {
+        let entry = |key: String| ((None, Key::from(key)), Bytes::new());
+        let keys = (0..COPIED_KEYS_MAX).map(|number| format!("a{number}")).chain(["b".to_owned()]);
+        let keys = Arc::new(Keys::from_iter(keys.map(entry)));
+        assert!(Arc::ptr_eq(&share_or_copy(&keys, ""), &keys));
+        assert_eq!(
+            ["a", "b", "c"].map(|it| share_or_copy(&keys, it).len()),
+            [COPIED_KEYS_MAX, 1, 0]
+        );
+    }
 }

@@ -16,6 +16,7 @@ mod pieces;
 mod read;
 mod state;
 mod state_changes;
+mod store_turns;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ use axum::middleware::{from_fn, map_response, map_response_with_state};
 use headcount::Node;
 use headcount::view::View;
 use headcount_lead::Contest;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use utoipa_axum::routes;
 
 use crate::agent::arbiter::AgentArbiter;
@@ -61,7 +62,7 @@ pub(crate) struct App {
     state_changes: state_changes::StateChanges,
     map_changes: maps::MapChanges,
     store_waiters: doubt::StoreWaiters,
-    copying_store: Mutex<()>,
+    store_turns: store_turns::StoreTurns,
     links: links::Links,
     messaging: messaging::Messaging,
 }
@@ -87,7 +88,7 @@ impl App {
             state_changes: state_changes::StateChanges::default(),
             map_changes: maps::MapChanges::default(),
             store_waiters: doubt::StoreWaiters::default(),
-            copying_store: Mutex::default(),
+            store_turns: store_turns::StoreTurns::default(),
             links: links::Links::default(),
             messaging: messaging::Messaging::default(),
         }
@@ -96,9 +97,7 @@ impl App {
     /// Takes a snapshot of the store for a list. That locks the store, so requests take turns with the protocol.
     async fn store_snapshot<T>(&self, take: impl FnOnce() -> T) -> T {
         self.first_sync().await;
-        let _turn = self.copying_store.lock().await;
-        pieces::yield_to_protocol().await;
-        take()
+        self.store_turns.take(take).await
     }
 
     /// The graceful leave, after a signal and after a request. Returns the number of peers that acknowledged it.

@@ -1,0 +1,47 @@
+//! A list copies keys under the store's lock, on a thread that the protocol needs too. So lists take turns.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Mutex;
+
+/// After a longer copy, the protocol runs before the next copy.
+const SHORT_COPY: Duration = Duration::from_micros(100);
+
+#[derive(Default)]
+pub(super) struct StoreTurns(Arc<Mutex<()>>);
+
+impl StoreTurns {
+    /// Calls `copy` in its turn. Does not yield if the turn is free, because hyper drops a request that
+    /// yields after its client has closed its sending side.
+    pub(super) async fn take<T>(&self, copy: impl FnOnce() -> T) -> T {
+        let turn = Arc::clone(&self.0).lock_owned().await;
+        let begun = Instant::now();
+        let copied = copy();
+
+        if begun.elapsed() > SHORT_COPY {
+            tokio::spawn(async move {
+                // The runtime polls its sockets and timers before it resumes this task.
+                tokio::task::yield_now().await;
+                drop(turn);
+            });
+        }
+        copied
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_list_after_a_long_copy_yields() {
+        let turns = StoreTurns::default();
+        let long_copy = || std::thread::sleep(2 * SHORT_COPY);
+        assert_eq!(turns.take(long_copy).now_or_never(), Some(()));
+        assert_eq!(turns.take(|| ()).now_or_never(), None);
+        turns.take(|| ()).await;
+    }
+}

@@ -55,6 +55,22 @@ fn without_openraft(filter: Targets) -> Targets {
 
 /// Parses a level, or a filter with levels for some modules.
 pub(crate) fn filter(text: &str) -> Result<Targets, String> {
+    let filter = parse(text)?;
+    Ok(if text.contains(OPENRAFT) { filter } else { without_openraft(filter) })
+}
+
+/// Whether this is a valid filter that has no level for any line of the agent.
+pub(crate) fn is_for_other_program(text: &str) -> bool {
+    // A target selects all modules that begin with it.
+    let is_own = |target: &str| {
+        ["headcount", OPENRAFT].iter().any(|own| target.starts_with(own) || own.starts_with(target))
+    };
+    parse(text).is_ok_and(|filter| {
+        filter.default_level().is_none() && !filter.iter().any(|(target, _)| is_own(target))
+    })
+}
+
+fn parse(text: &str) -> Result<Targets, String> {
     // `Targets` would take a space for a part of a module name.
     let text = Vec::from_iter(text.split('=').map(str::trim)).join("=");
     let separated = |part: &str| Vec::from_iter(part.split_whitespace()).join(",");
@@ -64,10 +80,6 @@ pub(crate) fn filter(text: &str) -> Result<Targets, String> {
     let is_level = |word: &str| !word.is_empty() && word.parse::<LevelFilter>().is_ok();
     let is_clear = |part: &str| part.contains('=') || is_level(part);
     let filter = text.parse::<Targets>().ok().filter(|_| text.split(',').all(is_clear));
-    let filter = match text.contains(OPENRAFT) {
-        true => filter,
-        false => filter.map(without_openraft),
-    };
     filter.ok_or_else(|| {
         "is not a log level; use error, warn, info, debug or trace, or a filter such as \
          info,headcount=debug"
@@ -113,6 +125,23 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_is_for_another_program_if_it_selects_no_line_of_the_agent() {
+        for other in ["shop=debug", "shop=off,hyper=trace", "shop::headcount=debug"] {
+            assert!(is_for_other_program(other), "{other}");
+        }
+        for own in [
+            "off",
+            "warn,shop=debug",
+            "shop=info,headcount_cli=off",
+            "head=warn",
+            "openraft::core=info",
+            "loud",
+        ] {
+            assert!(!is_for_other_program(own), "{own}");
+        }
+    }
 
     #[test]
     fn a_filter_has_levels() {

@@ -82,6 +82,15 @@ fn an_unreadable_rust_log_is_only_a_warning() {
 }
 
 #[test]
+fn the_rust_log_of_another_program_does_not_silence_the_agent() {
+    let mut agent = Agent::start_with_variables(&[("RUST_LOG", "shop=debug")], "a", &[]);
+    agent.signal("TERM");
+    agent.wait();
+    let log = agent.log();
+    assert!(log.contains("this node has started") && !log.contains("RUST_LOG"), "{log}");
+}
+
+#[test]
 fn sighup_reads_the_file_again() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("agent.toml");

@@ -32,7 +32,7 @@ pub(super) fn variables() -> Variables {
         .collect()
 }
 
-/// Takes `RUST_LOG` out of `variables`, and uses it unless `level` is set.
+/// Takes `RUST_LOG` out of `variables`, and uses it unless `level` is set or the value is for another program.
 ///
 /// Returns a warning if the value is unreadable. That is no error, because it may be meant for another program.
 pub(super) fn inherit_log_level(
@@ -40,6 +40,9 @@ pub(super) fn inherit_log_level(
     level: &mut Option<Targets>,
 ) -> Option<String> {
     let text = variables.remove(LOG_VARIABLE).filter(|_| level.is_none())?;
+    if log::is_for_other_program(&text) {
+        return None;
+    }
     match log::filter(&text) {
         Ok(filter) => {
             *level = Some(filter);

@@ -47,13 +47,19 @@ fn the_document_is_valid() {
 
 #[cfg(feature = "release-tests")]
 #[test]
-fn a_generated_client_lists_the_members() {
+fn a_generated_client_lists_the_members_and_writes_and_reads_a_key() {
     const SCRIPT: &str = "
-import sys
+import io, sys
 from generated import Client
-from generated.api.default import members
-found = members.sync(client=Client(sys.argv[1], httpx_args={'trust_env': False}))
+from generated.api.default import get_state, members, set_
+from generated.types import File
+client = Client(sys.argv[1], httpx_args={'trust_env': False})
+found = members.sync(client=client)
 assert [member.name for member in found] == ['a'], found
+value = bytes([0, 10, 255])
+written = set_.sync_detailed('key', client=client, body=File(payload=io.BytesIO(value)))
+assert written.status_code == 204, written
+assert get_state.sync('key', client=client).payload.read() == value
 ";
     let a = Agent::join("a", &[]);
     let directory = tempfile::tempdir().expect("a directory");

@@ -28,6 +28,12 @@ struct Document;
 
 type Description = (Vec<(String, RefOr<Schema>)>, Paths);
 
+/// Any bytes, as they are
+#[derive(utoipa::ToSchema)]
+#[schema(value_type = String, format = Binary)]
+#[expect(dead_code, reason = "it only describes bodies; `Vec<u8>` would be an array of integers")]
+pub(super) struct RawBytes(Vec<u8>);
+
 /// A router that can describe its routes.
 ///
 /// The document takes megabytes while it is built, and few agents are asked for it. So each answer builds its own.

@@ -16,7 +16,7 @@ use utoipa_axum::routes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::change::parse;
-use super::document::Routes;
+use super::document::{RawBytes, Routes};
 use super::error::Refusal;
 use super::state::{answer, check};
 use super::state_changes::{Origin, StateChanges};
@@ -129,7 +129,7 @@ async fn entries(
     ),
     responses((
         status = 200,
-        body = Vec<u8>,
+        body = inline(RawBytes),
         content_type = "application/octet-stream",
         headers(("ETag" = String, description = "Names the value. The same at all members"))
     ))
@@ -162,7 +162,7 @@ async fn get(
         ("If-Match" = Option<String>, Header, description = "Writes only if the entry has this ETag"),
         ("If-None-Match" = Option<String>, Header, description = "`*`: writes only a new entry")
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    request_body(content = inline(RawBytes), content_type = "application/octet-stream"),
     responses((
         status = 204,
         description = "Written",

@@ -14,7 +14,7 @@ use utoipa::IntoParams;
 use utoipa_axum::routes;
 
 use super::change::parse;
-use super::document::Routes;
+use super::document::{RawBytes, Routes};
 use super::error::Refusal;
 use super::messaging::{ViaSocket, socket_only};
 use super::{App, maps, pieces};
@@ -85,7 +85,7 @@ async fn list(
     params(("key" = String, Path, description = "The key, percent-encoded"), MemberQuery),
     responses((
         status = 200,
-        body = Vec<u8>,
+        body = inline(RawBytes),
         content_type = "application/octet-stream",
         headers(("ETag" = String, description = "Changes with the value, and when the member restarts"))
     ))
@@ -121,7 +121,7 @@ pub(super) fn answer(value: Bytes, etag: String) -> impl IntoResponse {
         ("If-Match" = Option<String>, Header, description = "Writes only if the key has this ETag"),
         ("If-None-Match" = Option<String>, Header, description = "`*`: writes only a new key")
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream"),
+    request_body(content = inline(RawBytes), content_type = "application/octet-stream"),
     responses((
         status = 204,
         description = "Written",

@@ -17,6 +17,7 @@ use super::services::handler_time;
 use super::{not_joined, stream};
 use crate::agent::handlers::App;
 use crate::agent::handlers::change::parse;
+use crate::agent::handlers::document::RawBytes;
 use crate::agent::handlers::error::Refusal;
 use crate::api::messaging::{self, CallEvent, Payload};
 use crate::child::redact_tickets;
@@ -36,7 +37,7 @@ use crate::show::verdict::Distrust;
         ("serving" = Option<bool>, Query, description = "As for `/v1/members`"),
         ("timeout" = Option<String>, Query, description = "How long to wait, such as `2s`. Default: the time limit of a handler"),
     ),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "Up to 64,000 bytes"),
+    request_body(content = inline(RawBytes), content_type = "application/octet-stream", description = "Up to 64,000 bytes"),
     responses((status = 200, body = CallEvent, content_type = "text/event-stream"))
 )]
 pub(super) async fn call(

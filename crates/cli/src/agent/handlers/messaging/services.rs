@@ -19,6 +19,7 @@ use utoipa::IntoParams;
 use super::{check_encryption, stream};
 use crate::agent::handlers::App;
 use crate::agent::handlers::change::parse;
+use crate::agent::handlers::document::RawBytes;
 use crate::agent::handlers::error::Refusal;
 use crate::agent::handlers::feed::unix_ms;
 use crate::api::error::Code;
@@ -175,7 +176,7 @@ pub(super) struct AnswerQuery {
     put,
     path = "/v1/answers/{id}",
     params(("id" = String, Path, description = "The id of the call"), AnswerQuery),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "Up to 1 MiB"),
+    request_body(content = inline(RawBytes), content_type = "application/octet-stream", description = "Up to 1 MiB"),
     responses((status = 204, description = "The answer is on its way to the caller"))
 )]
 pub(super) async fn answer(

@@ -19,6 +19,7 @@ use super::subscription::Subscription;
 use super::{check_encryption, not_joined, stream};
 use crate::agent::handlers::App;
 use crate::agent::handlers::change::parse;
+use crate::agent::handlers::document::RawBytes;
 use crate::agent::handlers::error::Refusal;
 use crate::api::SESSION_TAG;
 use crate::api::error::Code;
@@ -41,7 +42,7 @@ pub(super) struct SubscribeQuery {
     post,
     path = "/v1/topics/{topic}",
     params(("topic" = String, Path, description = "The topic, percent-encoded")),
-    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "Up to 64,000 bytes"),
+    request_body(content = inline(RawBytes), content_type = "application/octet-stream", description = "Up to 64,000 bytes"),
     responses((status = 200, description = "Published; waits up to 3 s for a confirmation", body = PublishAnswer))
 )]
 pub(super) async fn publish(

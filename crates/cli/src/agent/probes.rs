@@ -8,8 +8,8 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
-use headcount::Node;
 use headcount::health::{Condition, Standing};
+use headcount::{Node, ProblemKind};
 use headcount_lead::ledger::{Keeper, Order};
 use headcount_lead::{leader, time_since_boot};
 use tokio::time::timeout;
@@ -49,25 +49,28 @@ async fn healthz(State(node): State<Node>) -> (StatusCode, String) {
     }
 }
 
-async fn readyz(State(node): State<Node>) -> (StatusCode, &'static str) {
+async fn readyz(State(node): State<Node>) -> (StatusCode, String) {
     let condition = node.condition();
-    let not_ready = StatusCode::SERVICE_UNAVAILABLE;
-    match condition.standing {
-        _ if !condition.running => (not_ready, "stopped: the node has ended\n"),
-        Standing::Left => (not_ready, "left: the node has left the cluster\n"),
-        Standing::Member if condition.ready => (StatusCode::OK, "ready\n"),
-        Standing::Member => {
-            (not_ready, "joining: no seed has accepted this node yet; see the log\n")
+    let reason = match condition.standing {
+        _ if !condition.running => "stopped: the node has ended",
+        Standing::Left => "left: the node has left the cluster",
+        Standing::Member if condition.ready => return (StatusCode::OK, "ready\n".to_owned()),
+        Standing::Member => &format!("joining: {}", why_joining(&node)),
+        Standing::BackingOff => {
+            "backing off: the other members declared this node failed; it rejoins once its links are good"
         }
-        Standing::BackingOff => (
-            not_ready,
-            "backing off: the other members declared this node failed; it rejoins once its links are good\n",
-        ),
-        Standing::Evicted => (not_ready, "evicted: an operator removed this node\n"),
-        Standing::Displaced { .. } => (
-            not_ready,
-            "displaced: another live process uses the same name; give each process its own\n",
-        ),
+        Standing::Evicted => "evicted: an operator removed this node",
+        Standing::Displaced { .. } => {
+            "displaced: another live process uses the same name; give each process its own"
+        }
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
+}
+
+fn why_joining(node: &Node) -> String {
+    match node.problems().into_iter().find(|problem| problem.is(ProblemKind::TooFewMembers)) {
+        Some(problem) => format!("{} (--bootstrap-expect)", problem.message),
+        None => "no seed has accepted this node yet; see the log".to_owned(),
     }
 }
 

@@ -237,6 +237,15 @@ fn an_agent_without_a_reachable_seed_is_healthy_but_not_ready() {
 }
 
 #[test]
+fn an_agent_that_waits_for_more_members_does_not_blame_its_seed() {
+    let seed = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--seed", &seed.gossip, "--bootstrap-expect", "3"]);
+    let reason = "joining: this node sees 2 of the 3 members that a new cluster waits for \
+                  (--bootstrap-expect)\n";
+    eventually("it says why", || b.request("GET", "/readyz", "") == (503, reason.to_owned()));
+}
+
+#[test]
 fn a_web_page_cannot_make_an_agent_leave() {
     let agent = Agent::start("a", &[]);
     let origin = "Origin: http://page.example\r\n";

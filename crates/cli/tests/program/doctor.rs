@@ -146,7 +146,7 @@ fn a_newcomer_with_a_taken_name_waits_and_all_say_so() {
     let newcomer = Agent::start("b", &["--seed", &seed.gossip]);
     let said = problem(&newcomer, "displaced");
     assert!(said.contains(&owner.gossip), "{said}");
-    assert!(problem(&seed, "name_conflict").contains("stop that process"));
+    assert!(problem(&seed, "name_conflict").contains("if both run, stop that process"));
     assert_eq!(seed.members()[1].2, owner.gossip, "the owner keeps its name");
 
     owner.kill();

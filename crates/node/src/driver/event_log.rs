@@ -533,6 +533,16 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_name_conflict_may_be_a_member_that_has_moved() {
+        let by = member("a").address().ip();
+        let lines = logged(|log, now| {
+            log.log(now, &Event::NameWanted { member: member("a"), by });
+            log.log(now, &Event::Displaced(member("a")));
+        });
+        assert_eq!(Vec::from_iter(lines.iter().map(|it| it.contains("if both run"))), [true; 2]);
+    }
+
+    #[test]
     fn a_quiet_node_logs_no_member_and_a_tcp_only_node_does_not_mention_udp() {
         let cases = [(false, false, &[true; 2][..]), (false, true, &[false; 2]), (true, true, &[])];
         for (quiet, tcp_only, mentions_udp) in cases {

@@ -164,7 +164,7 @@ impl Diagnosis<'_> {
                 Some(Problem::public(
                     ProblemKind::Displaced,
                     message,
-                    "stop one of the two, or rename it",
+                    "if both run, stop or rename one of them",
                 ))
             }
             Standing::Evicted => {
@@ -450,7 +450,7 @@ fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem
         return Some(Problem::public(
             ProblemKind::NameConflict,
             message,
-            "stop that process, or rename it",
+            "if both run, stop that process, or rename it",
         ));
     }
     if member.is_unreachable() {

@@ -164,7 +164,7 @@ fn remedy(error: &SeedError, cause: Option<Cause>) -> &'static str {
             "upgrade the one of the two nodes that runs the older release"
         }
         SeedError::Rejected { code: RefuseCode::NameInUse, .. } => {
-            "stop one of the two, or rename it"
+            "if both run, stop or rename one of them"
         }
         SeedError::Rejected { .. } => "read the seed's log, or join through another member",
         SeedError::Parameters(_) => {

@@ -60,7 +60,7 @@ const CASES: &[(Fault, &[bool], &str, &str, &str)] = &[
     (Fault::OtherMode, ENCRYPTED, "seed_without_common_key", "it has no key", "the same ticket"),
     (Fault::SeedLeaves, BOTH, "seed_rejects", "is leaving", "join through another"),
     (Fault::WrongClock, BOTH, "seed_rejects", "days ahead", "correct the clock"),
-    (Fault::NameInUse, BOTH, "displaced", "has the name node", "rename it"),
+    (Fault::NameInUse, BOTH, "displaced", "has the name node", "if both run"),
     (Fault::Evicted, BOTH, "evicted", "an operator evicted this node", "headcount unban node"),
     (Fault::OwnAddress, BOTH, "seed_is_itself", "all seeds are this node", "add another member"),
     (Fault::Name("peers.invalid"), BOTH, "seed_unresolved", "does not resolve", "publishNotReadyAddresses"),

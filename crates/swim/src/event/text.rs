@@ -47,12 +47,13 @@ impl Event {
             ),
             Event::NameWanted { by, .. } => write!(
                 f,
-                "another live process at {by} has the name {name} and waits for it; stop it or rename it"
+                "another process at {by} has the name {name} and waits for it; if both run, stop or \
+                 rename one of them"
             ),
             Event::Displaced(_) => write!(
                 f,
-                "the live process at {address} has this node's name {name}; stop one of the two or \
-                 rename it"
+                "the live process at {address} has this node's name {name}; if both run, stop or \
+                 rename one of them"
             ),
             Event::RecoveryEnded(_) if member.damped_until().is_some() => {
                 write!(f, "{name} has failed repeatedly, so it is damped and takes no work yet")

@@ -306,25 +306,33 @@ impl Config {
         let day = minute * 60 * 24;
 
         within("period", self.period, ms(10), minute)?;
-        within("period_max", self.period_max, self.period, self.period * 10)?;
-        within("probe_timeout", self.probe_timeout, ms(1), self.period * 3 / 4)?;
-        within("gossip_interval", self.gossip_interval, ms(1), self.period)?;
-        within("exchange_interval", self.exchange_interval, self.period, day)?;
-        within("reconnect_interval", self.reconnect_interval, self.period, day)?;
+        let (fixed, of_period) = (Limit::Fixed, Limit::OfPeriod);
+        let period = of_period(self.period);
+        self.check_time("period_max", self.period_max, period, of_period(self.period * 10))?;
+        self.check_time(
+            "probe_timeout",
+            self.probe_timeout,
+            fixed(ms(1)),
+            of_period(self.period * 3 / 4),
+        )?;
+        self.check_time("gossip_interval", self.gossip_interval, fixed(ms(1)), period)?;
+        self.check_time("exchange_interval", self.exchange_interval, period, fixed(day))?;
+        self.check_time("reconnect_interval", self.reconnect_interval, period, fixed(day))?;
 
         // The range of a period that was chosen for the detection time is that of all these periods.
         let (shortest, longest) = match self.period == period_for(self.detection_time) {
-            true => (PERIOD_MIN, PERIOD_MAX),
-            false => (self.period, self.period),
+            true => (fixed(PERIOD_MIN * 4), fixed(PERIOD_MAX * 30)),
+            false => (of_period(self.period * 4), of_period(self.period * 30)),
         };
-        within("detection_time", self.detection_time, shortest * 4, longest * 30)?;
+        self.check_time("detection_time", self.detection_time, shortest, longest)?;
         within("check_age", self.check_age, Duration::ZERO, day)?;
-        within("missing_ttl", self.missing_ttl, self.detection_time, day * 365)?;
+        let detection_time = Limit::OfDetectionTime(self.detection_time);
+        self.check_time("missing_ttl", self.missing_ttl, detection_time, fixed(day * 365))?;
 
         // `tombstone_ttl` must not exceed `grave_ttl`. The error names `grave_ttl` only if the caller has changed it.
         let grave_ttl = self.limits.grave_ttl;
         let ttl_max = if grave_ttl == Limits::default().grave_ttl { grave_ttl } else { day * 365 };
-        within("limits.tombstone_ttl", self.limits.tombstone_ttl, self.period, ttl_max)?;
+        self.check_time("limits.tombstone_ttl", self.limits.tombstone_ttl, period, fixed(ttl_max))?;
         within("limits.grave_ttl", grave_ttl, self.limits.tombstone_ttl, day * 365)?;
 
         within("indirect_probes", self.indirect_probes, 0, 16)?;
@@ -342,6 +350,45 @@ impl Config {
         within("limits.graves", self.limits.graves, 1, 1 << 24)?;
         within("limits.roster", self.limits.roster, 1, 1 << 20)?;
         self.electorate.check()
+    }
+
+    /// If the time breaks a limit that follows from another setting, the error names that setting.
+    fn check_time(
+        &self,
+        field: &'static str,
+        time: Duration,
+        least: Limit,
+        most: Limit,
+    ) -> Result<(), ConfigError> {
+        within(field, time, least.time(), most.time()).map_err(|error| {
+            let period = format!("period ({:?})", self.period);
+            let detection_time = format!("detection_time ({:?})", self.detection_time);
+            // Setting either of the two also sets the other.
+            let are_linked = self.period == period_for(self.detection_time)
+                || self.detection_time == self.period * DEFAULT_DETECTION_PERIODS;
+            let cause = match if time < least.time() { least } else { most } {
+                Limit::Fixed(_) => return error,
+                _ if are_linked => format!("{period} or {detection_time}"),
+                Limit::OfPeriod(_) => period,
+                Limit::OfDetectionTime(_) => detection_time,
+            };
+            ConfigError { range: format!("{}, or change {cause}", error.range), ..error }
+        })
+    }
+}
+
+/// One end of the range of a time, by the setting from which it follows.
+#[derive(Clone, Copy)]
+enum Limit {
+    Fixed(Duration),
+    OfPeriod(Duration),
+    OfDetectionTime(Duration),
+}
+
+impl Limit {
+    fn time(self) -> Duration {
+        let (Limit::Fixed(time) | Limit::OfPeriod(time) | Limit::OfDetectionTime(time)) = self;
+        time
     }
 }
 
@@ -388,10 +435,37 @@ mod tests {
     }
 
     #[test]
+    fn an_error_names_the_setting_from_which_the_broken_limit_follows() {
+        let s = Duration::from_secs;
+        let slow = Config { detection_time: s(20), ..config() };
+        for (config, range) in [
+            (
+                Config { detection_time: s(1), ..config().with_period(s(2)) },
+                "8s to 60s, or change period (2s)",
+            ),
+            (
+                Config { missing_ttl: s(10), ..slow },
+                "20s to 31536000s, or change detection_time (20s)",
+            ),
+            (
+                Config { period_max: s(1), ..config().with_detection_time(s(10)) },
+                "2s to 20s, or change period (2s) or detection_time (10s)",
+            ),
+            (Config { missing_ttl: Duration::MAX, ..config() }, "5s to 31536000s"),
+            (config().with_detection_time(s(200)), "800ms to 150s"),
+        ] {
+            assert_eq!(config.check().expect_err(range).range, range);
+        }
+    }
+
+    #[test]
     fn an_error_names_the_field_the_value_and_the_range() {
         let slow = Config { probe_timeout: Duration::from_secs(2), ..config() };
         let error = slow.check().expect_err("longer than the period").to_string();
-        assert_eq!(error, "probe_timeout: 2s is out of range; use 1ms to 750ms");
+        assert!(
+            error.starts_with("probe_timeout: 2s is out of range; use 1ms to 750ms"),
+            "{error}"
+        );
         let nan = Config { suspicion_alpha: f64::NAN, ..config() };
         assert_eq!(nan.check().expect_err("not a number").field, "suspicion_alpha");
     }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use headcount_health::{Basis, QuorumVerdict};
-use headcount_state::MemberId;
+use headcount_state::{MemberId, Tags};
 use headcount_swim::{Event, Member};
 use tokio::time::Instant;
 use tracing::Level;
@@ -34,6 +34,8 @@ const LINES_MAX: usize = 3;
 pub(crate) struct EventLog {
     /// Events about members are logged at debug level only.
     quiet: bool,
+    /// Events about health and quorum are logged at debug level only, because the agent logs them.
+    is_session: bool,
     tcp_only: bool,
     bursts: Vec<Burst>,
     restarts: Restarts,
@@ -81,12 +83,26 @@ macro_rules! log {
 impl EventLog {
     /// `quiet`: all events about members are logged at debug level.
     pub(crate) fn new(quiet: bool, tcp_only: bool) -> EventLog {
-        EventLog { quiet, tcp_only, bursts: Vec::new(), restarts: Restarts::default() }
+        EventLog {
+            quiet,
+            is_session: false,
+            tcp_only,
+            bursts: Vec::new(),
+            restarts: Restarts::default(),
+        }
+    }
+
+    /// A quiet node with the tag of a session runs in the process of its agent.
+    pub(crate) fn for_tags(self, tags: &Tags) -> EventLog {
+        EventLog { is_session: self.quiet && tags.contains_key("session"), ..self }
     }
 
     pub(crate) fn log(&mut self, now: Instant, event: &Event) {
-        // The texts of these events speak of UDP.
         match event {
+            Event::HealthChanged { .. } | Event::QuorumChanged { .. } if self.is_session => {
+                return write(Level::DEBUG, &event.clone().into());
+            }
+            // The texts of these events speak of UDP.
             Event::DatagramsLost { member, .. } if self.tcp_only && !self.quiet => {
                 let problem = no_datagrams_over_tcp(member);
                 let event = event.name();

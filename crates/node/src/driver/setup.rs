@@ -67,7 +67,8 @@ impl<T: Transport> Driver<T> {
 
         Box::new(Driver {
             presence_report: PresenceReport::new(problems.reporter(), settings.quiet),
-            event_log: EventLog::new(settings.quiet, is_tcp_only(&transport)),
+            event_log: EventLog::new(settings.quiet, is_tcp_only(&transport))
+                .for_tags(&state.engine.table().own_attributes().tags),
             endpoint: Endpoint::new(transport, problems),
             streams: Streams::new(limits, &channels.kept),
             congestion: CongestionWatch::new(problems.reporter()),

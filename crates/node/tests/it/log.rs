@@ -97,6 +97,30 @@ async fn the_log_follows_a_failure_and_its_refutation_with_each_detector() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_session_leaves_the_warnings_about_health_and_quorum_to_its_agent() {
+    let lose_voters = async {
+        let mut cluster = Cluster::new(1);
+        let voters = ["a", "b", "c"];
+        for name in voters {
+            cluster.add(name, |builder| builder.voters(voters)).await;
+        }
+        cluster.add("quiet", |builder| builder.voters(voters).quiet()).await;
+        cluster.add("session", |builder| builder.voters(voters).quiet().tag("session", "a")).await;
+        sleep(Duration::from_secs(30)).await;
+        cluster.kill("b").await;
+        cluster.kill("c").await;
+        sleep(Duration::from_secs(30)).await;
+        cluster
+    };
+    let lines = logged(Level::WARN, lose_voters).await;
+    for event in ["health_changed", "quorum_changed"] {
+        let warns =
+            |node| lines.iter().any(|it| it["event"] == event && it["span"]["node"] == node);
+        assert_eq!(["a", "quiet", "session"].map(warns), [true, true, false], "{event}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_of_the_doubt_adds_no_line() {
     let lines = logged(Level::DEBUG, stall(Detector::Observers)).await;
     let has_event = |name: &str| lines.iter().any(|line| line["event"] == name);

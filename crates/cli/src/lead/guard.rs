@@ -120,7 +120,9 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let now = time_since_boot();
     let mut service = Service::new(now, rules, term, last, resumes).with_duty(now, duty);
     let mut warnings = BTreeMap::new();
-    if state_error.is_some() {
+    if let Some(error) = &state_error {
+        // The exit comes only after the demotion, which may take long.
+        say(&commands.group, error.message().unwrap_or_default());
         service.stop("the --state file is unusable");
     } else if cleanup {
         service.stop("--cleanup");

@@ -181,7 +181,8 @@ fn an_unusable_state_file_is_refused_only_after_the_demotion() {
             program = voter.candidate_with(&[&["--state", &state], options].concat());
         }
 
-        program.says("has not written this");
+        // This line comes before the demotion.
+        program.says("g: state ");
         assert_eq!(program.wait(), Some(2), "{successor:?}");
         assert!(voter.written("log").ends_with("\ndemoted\n"), "{successor:?}");
         assert_eq!(voter.written("state"), "damaged");

@@ -82,14 +82,22 @@ pub(crate) fn with_typed_flag(message: &str, arguments: impl Iterator<Item = OsS
     let Some((setting, problem)) = message.split_once(": ") else {
         return message.to_owned();
     };
-    let flag = format!("--{}", setting.replace('_', "-"));
-    match arguments
-        .take_while(|argument| argument != "--")
-        .any(|argument| argument.to_string_lossy().split('=').next() == Some(&flag))
+    let arguments = Vec::from_iter(arguments.take_while(|argument| argument != "--"));
+    let as_typed = |setting: &str| {
+        let flag = format!("--{}", setting.replace('_', "-"));
+        let is_flag = |word: &OsString| word.to_string_lossy().split('=').next() == Some(&flag);
+        if arguments.iter().any(is_flag) { flag } else { setting.to_owned() }
+    };
+
+    // The range of a time ends with the settings from which it follows.
+    let mut problem = problem.to_owned();
+    for (before, cause) in
+        [("change", "period"), ("change", "detection_time"), ("or", "detection_time")]
     {
-        true => format!("{flag}: {problem}"),
-        false => message.to_owned(),
+        problem = problem
+            .replace(&format!("{before} {cause} ("), &format!("{before} {} (", as_typed(cause)));
     }
+    format!("{}: {problem}", as_typed(setting))
 }
 
 /// Replaces the flat list of commands. Clap has headings only for flags.

@@ -93,8 +93,8 @@ fn a_local_cluster_takes_a_longest_period_if_its_detector_has_one() {
     let local = ["local", "--nodes", "2", "--steps", "converge", "--period-max"];
     assert_refused(&[&local[..], &["1s"]].concat(), &["--detector lifeguard"]);
     assert_refused(
-        &[&local[..], &["1h", "--detector", "swim"]].concat(),
-        &["--period-max: ", "out of range"],
+        &[&local[..], &["1h", "--detector", "swim", "--period", "1s"]].concat(),
+        &["--period-max: ", "out of range", "or change --period (1s)"],
     );
     assert_eq!(headcount(&[&local[..], &["1s", "--detector", "swim"]].concat()).code, Some(0));
 }

@@ -77,7 +77,7 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
 }
 
 /// An error begins with the name of a setting, such as `detection_time`. If the setting was typed as a flag, the result
-/// begins with that flag instead.
+/// begins with that flag instead. The same applies to the settings that an out-of-range error names as its cause.
 pub(crate) fn with_typed_flag(message: &str, arguments: impl Iterator<Item = OsString>) -> String {
     let Some((setting, problem)) = message.split_once(": ") else {
         return message.to_owned();
@@ -89,7 +89,7 @@ pub(crate) fn with_typed_flag(message: &str, arguments: impl Iterator<Item = OsS
         if arguments.iter().any(is_flag) { flag } else { setting.to_owned() }
     };
 
-    // The range of a time ends with the settings from which it follows.
+    // An out-of-range error may end like `or change period (2s)`.
     let mut problem = problem.to_owned();
     for (before, cause) in
         [("change", "period"), ("change", "detection_time"), ("or", "detection_time")]

@@ -127,7 +127,7 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Reac
 
 /// This is no failure, because scripts start hosts one after the other, and wait for each.
 fn alone_warning(view: &View, doubt: Option<&DoubtView>) -> Option<String> {
-    // A restarted node whose peers refuse connections has such a problem, but no doubt.
+    // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in doubt.
     let names_peers = |problem: &&Problem| {
         problem.is(ProblemKind::Alone) || problem.is(ProblemKind::OldPeersSilent)
     };

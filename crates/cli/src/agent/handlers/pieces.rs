@@ -74,7 +74,7 @@ pub(super) fn body(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Body {
 
 /// Lets the runtime poll its sockets and timers. A plain `yield_now` ends at its second poll, and hyper may poll
 /// again without returning to the runtime.
-async fn yield_to_protocol() {
+pub(super) async fn yield_to_protocol() {
     // Fails only if the runtime shuts down.
     let _ = tokio::spawn(tokio::task::yield_now()).await;
 }

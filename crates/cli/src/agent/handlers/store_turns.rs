@@ -1,31 +1,31 @@
 //! A list copies keys under the store's lock, on a thread that the protocol needs too. So lists take turns.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
+
+use super::pieces;
 
 /// After a longer copy, the protocol runs before the next copy.
 const SHORT_COPY: Duration = Duration::from_micros(100);
 
 #[derive(Default)]
-pub(super) struct StoreTurns(Arc<Mutex<()>>);
+pub(super) struct StoreTurns {
+    last_copy_was_long: Mutex<bool>,
+}
 
 impl StoreTurns {
-    /// Calls `copy` in its turn. Does not yield if the turn is free, because hyper drops a request that
+    /// Calls `copy` in its turn. Yields only after a long copy, because hyper drops a request that
     /// yields after its client has closed its sending side.
     pub(super) async fn take<T>(&self, copy: impl FnOnce() -> T) -> T {
-        let turn = Arc::clone(&self.0).lock_owned().await;
+        let mut last_copy_was_long = self.last_copy_was_long.lock().await;
+        if *last_copy_was_long {
+            pieces::yield_to_protocol().await;
+        }
+
         let begun = Instant::now();
         let copied = copy();
-
-        if begun.elapsed() > SHORT_COPY {
-            tokio::spawn(async move {
-                // The runtime polls its sockets and timers before it resumes this task.
-                tokio::task::yield_now().await;
-                drop(turn);
-            });
-        }
+        *last_copy_was_long = begun.elapsed() > SHORT_COPY;
         copied
     }
 }

@@ -462,10 +462,8 @@ mod tests {
     fn an_error_names_the_field_the_value_and_the_range() {
         let slow = Config { probe_timeout: Duration::from_secs(2), ..config() };
         let error = slow.check().expect_err("longer than the period").to_string();
-        assert!(
-            error.starts_with("probe_timeout: 2s is out of range; use 1ms to 750ms"),
-            "{error}"
-        );
+        let range = "1ms to 750ms, or change period (1s) or detection_time (5s)";
+        assert_eq!(error, format!("probe_timeout: 2s is out of range; use {range}"));
         let nan = Config { suspicion_alpha: f64::NAN, ..config() };
         assert_eq!(nan.check().expect_err("not a number").field, "suspicion_alpha");
     }

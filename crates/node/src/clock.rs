@@ -10,6 +10,11 @@ use tokio::time::Instant;
 /// that are older than this process.
 const START: Time = Time::from_millis(10 * 365 * 24 * 60 * 60 * 1_000);
 
+/// Work that is due once a period may run this much earlier or later, so that it shares a wake-up with a ping.
+pub(crate) fn period_tolerance(period: Duration) -> Duration {
+    period / 8
+}
+
 /// The clock of the engine. It never goes back, and counts the time in which the host was suspended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {

@@ -6,7 +6,7 @@ use headcount_state::Standing;
 use headcount_swim::Detector;
 pub use headcount_swim::{Part, RoundTrips, Stats};
 
-/// Counters of one node. Refreshed at least once per protocol period.
+/// Counters of one node. Refreshed about once per protocol period, and at least every two seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeStats {
@@ -114,7 +114,7 @@ impl Parameters {
 pub struct Condition {
     /// Whether the protocol task is running.
     pub running: bool,
-    /// Time since the protocol task last ran. A healthy task runs at least once per protocol period, and at least once
+    /// Time since the protocol task last ran. A healthy task runs about once per protocol period or more often, and at least once
     /// every two seconds.
     pub last_tick: Duration,
     /// Whether the protocol task exists but has not run for two protocol periods, because its runtime is blocked or

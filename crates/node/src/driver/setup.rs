@@ -14,9 +14,10 @@ use super::first_quorum::FirstQuorum;
 use super::join_attempts::JoinAttempts;
 use super::presence_report::PresenceReport;
 use super::publisher::Publisher;
+use super::report_window::ReportWindow;
 use super::settings::SettingsWatch;
 use super::wills::Wills;
-use super::{Departure, Driver, report_interval};
+use super::{Departure, Driver};
 use crate::builder::Builder;
 use crate::clock::{Clock, WallSteps};
 use crate::discovery::address_watch::AddressWatch;
@@ -75,7 +76,7 @@ impl<T: Transport> Driver<T> {
             stream_faults: StreamFaults::new(limits.total, problems.reporter()),
             wills: Wills::new(config.cluster, limits.dial),
             settings: SettingsWatch::new(settings, problems),
-            next_report: Instant::now() + report_interval(config.period),
+            report_window: ReportWindow::after(Instant::now(), config, false),
             wall_steps: WallSteps::default(),
             departure: Departure::default(),
             census_replies: Vec::new(),

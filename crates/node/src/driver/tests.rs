@@ -298,8 +298,3 @@ async fn every_caller_gets_the_result_of_a_census() {
         assert_eq!(result.unwrap().unwrap().agree, 3);
     }
 }
-
-#[test]
-fn reports_are_due_after_half_a_period_and_at_most_a_second() {
-    assert_eq!([SECOND, SECOND * 10].map(report_interval), [SECOND / 2, SECOND]);
-}

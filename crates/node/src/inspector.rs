@@ -26,6 +26,7 @@ use crate::problem::ProblemKind;
 use crate::problem::cluster::{SILENT_TOGETHER, cut_off};
 use crate::rpc::request::{Reply, read_reply};
 use crate::shared::remote_view::RemoteView;
+use crate::task::BoxedCall;
 use crate::transport::connection::{
     Connection, ConnectionError, KeyMismatch, StreamKeys, key_names,
 };
@@ -130,13 +131,19 @@ impl Inspector {
     /// # Errors
     /// The ticket or the keys are invalid, or cannot be read.
     pub async fn new(settings: &Builder) -> Result<Inspector, NodeError> {
-        let cluster = settings.cluster.clone();
-        let ticket = settings.keys.ticket(&cluster)?;
-        let keys = settings.keys.list(ticket).await?.unwrap_or_else(KeyList::plain);
-        let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
-        // The id matters only for datagrams, and an inspector sends none.
-        let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
-        Ok(Inspector { cluster, keys, history: None })
+        Inspector::new_boxed(settings).await
+    }
+
+    fn new_boxed(settings: &Builder) -> BoxedCall<'_, Result<Inspector, NodeError>> {
+        Box::pin(async move {
+            let cluster = settings.cluster.clone();
+            let ticket = settings.keys.ticket(&cluster)?;
+            let keys = settings.keys.list(ticket).await?.unwrap_or_else(KeyList::plain);
+            let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
+            // The id matters only for datagrams, and an inspector sends none.
+            let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
+            Ok(Inspector { cluster, keys, history: None })
+        })
     }
 
     /// An inspector that also asks for a node's history of one member, or of all members.
@@ -203,17 +210,23 @@ impl Inspector {
     /// The name of a node's cluster. A node refuses a frame of another cluster without reading it. The header of that
     /// refusal has the id of the node's own cluster, which a request for its view needs. An encrypted node never gets
     /// this far, because its handshake depends on that id.
-    async fn cluster_name(&self, addresses: &[SocketAddr], deadline: Duration) -> Option<String> {
-        let no_cluster = ClusterId::from_u64(0);
-        let mut connection = self.open(addresses).await.ok()?;
-        connection.write_all(&empty_ping().encode(no_cluster)).await.ok()?;
-        let prefix = connection.first_bytes().await.ok()?;
-        let mut frame = vec![0; prefix.len() + frame_length(prefix).ok()?];
-        connection.read_exact(&mut frame).await.ok()?;
-        let refusal = FrameMessage::decode(no_cluster, &frame[prefix.len()..], None);
-        let Err(DecodeError::ForeignCluster(id)) = refusal else { return None };
-        let found = self.read_view(ClusterId::from_u64(id), addresses, deadline).await.ok()?;
-        Some(found.view.cluster)
+    fn cluster_name<'a>(
+        &'a self,
+        addresses: &'a [SocketAddr],
+        deadline: Duration,
+    ) -> BoxedCall<'a, Option<String>> {
+        Box::pin(async move {
+            let no_cluster = ClusterId::from_u64(0);
+            let mut connection = self.open(addresses).await.ok()?;
+            connection.write_all(&empty_ping().encode(no_cluster)).await.ok()?;
+            let prefix = connection.first_bytes().await.ok()?;
+            let mut frame = vec![0; prefix.len() + frame_length(prefix).ok()?];
+            connection.read_exact(&mut frame).await.ok()?;
+            let refusal = FrameMessage::decode(no_cluster, &frame[prefix.len()..], None);
+            let Err(DecodeError::ForeignCluster(id)) = refusal else { return None };
+            let found = self.read_view(ClusterId::from_u64(id), addresses, deadline).await.ok()?;
+            Some(found.view.cluster)
+        })
     }
 
     async fn open(
@@ -224,24 +237,26 @@ impl Inspector {
         Connection::open(&self.keys, attempts).await
     }
 
-    async fn read_view(
-        &self,
+    fn read_view<'a>(
+        &'a self,
         cluster: ClusterId,
-        addresses: &[SocketAddr],
+        addresses: &'a [SocketAddr],
         deadline: Duration,
-    ) -> Result<Inspection, InspectError> {
-        let mut too_late = InspectError::Silent(deadline);
-        let reply = timeout(deadline, async {
-            loop {
-                match self.ask(cluster, addresses).await {
-                    Err(InspectError::Busy) => too_late = InspectError::Busy,
-                    reply => return reply,
+    ) -> BoxedCall<'a, Result<Inspection, InspectError>> {
+        Box::pin(async move {
+            let mut too_late = InspectError::Silent(deadline);
+            let reply = timeout(deadline, async {
+                loop {
+                    match self.ask(cluster, addresses).await {
+                        Err(InspectError::Busy) => too_late = InspectError::Busy,
+                        reply => return reply,
+                    }
+                    sleep(BUSY_PAUSE).await;
                 }
-                sleep(BUSY_PAUSE).await;
-            }
-        });
-        let reply = reply.await;
-        self.decode(&reply.map_err(|_| too_late)??)
+            });
+            let reply = reply.await;
+            self.decode(&reply.map_err(|_| too_late)??)
+        })
     }
 
     async fn ask(

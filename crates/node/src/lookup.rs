@@ -13,6 +13,8 @@ use std::{process, thread};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::task::BoxedCall;
+
 /// The resolver normally gives up first. glibc waits 5 s for each silent name server, in each search domain.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -32,7 +34,11 @@ static RUNNING: Mutex<Running> = Mutex::new(BTreeMap::new());
 /// The port is missing, the name does not resolve, or the resolver has not answered within 60 s
 /// ([`ErrorKind::TimedOut`]).
 pub async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
-    lookup_with(address, |host| Ok(format!("{host}:0").to_socket_addrs()?.collect())).await
+    lookup_boxed(address).await
+}
+
+fn lookup_boxed(address: &str) -> BoxedCall<'_, Answer> {
+    Box::pin(lookup_with(address, |host| Ok(format!("{host}:0").to_socket_addrs()?.collect())))
 }
 
 /// What is wrong with a seed, given as `host:port`, whose host looks like a port, and the remedy. The resolver would read

@@ -15,6 +15,7 @@ use crate::error::{CallError, NodeError};
 use crate::node::Node;
 use crate::rpc::client::{Delivery, too_late};
 use crate::rpc::service::{Call, CallScope, Service};
+use crate::task::BoxedCall;
 
 impl Node {
     /// Registers the handler for a service that members can call. Replaces any previous handler for that service.
@@ -185,18 +186,20 @@ impl Node {
         self.deliver(member, service, body.into(), delivery).await
     }
 
-    async fn deliver(
-        &self,
-        member: &str,
-        service: &str,
+    fn deliver<'a>(
+        &'a self,
+        member: &'a str,
+        service: &'a str,
         body: Bytes,
         delivery: Delivery,
-    ) -> Result<Bytes, CallError> {
-        if member != self.name() {
-            let request = Request::Call { service: service.to_owned(), body };
-            return Ok(self.requester().ask(member, request, delivery).await?.into());
-        }
-        self.call_own_service(service, body, delivery.deadline).await
+    ) -> BoxedCall<'a, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            if member != self.name() {
+                let request = Request::Call { service: service.to_owned(), body };
+                return Ok(self.requester().ask(member, request, delivery).await?.into());
+            }
+            self.call_own_service(service, body, delivery.deadline).await
+        })
     }
 
     /// Starts the handler at once: the call needs no connection, and so no room. The future does not keep the node

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use headcount_analytics::{History, HistoryReport};
-use headcount_state::{Name, OwnAttributes, Serving, Tags, Time};
+use headcount_state::{Name, OwnAttributes, Serving, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Member, Members};
 use headcount_wire::{Request, ViewMessage};
 use tokio::runtime::Handle;
@@ -39,9 +39,10 @@ use crate::shared::command::Command;
 use crate::shared::contacts::Contacts;
 use crate::shared::events::Events;
 use crate::shared::remote_view::RemoteView;
+use crate::sort::map_of;
 use crate::stats::{Condition, NodeStats, Parameters, Part};
 use crate::store::Store;
-use crate::task::boxed;
+use crate::task::{BoxedCall, boxed};
 
 /// One member of a cluster, running in this process.
 ///
@@ -356,18 +357,24 @@ impl Node {
         deadline: Duration,
     ) -> JoinReport {
         let seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
-        let mut report = JoinReport::default();
-        let was_alone = !self.inner.shared.knows_other_host();
-        let joined = async {
-            join(&self.inner.commands, seeds, &mut report).await;
-            self.published().await;
-        };
-        // At the deadline the report shows which seeds are still pending.
-        let _ = timeout(deadline, joined).await;
-        if was_alone && report.members() > 1 {
-            self.inner.store.catch_up();
-        }
-        report
+        self.join_boxed(seeds, deadline).await
+    }
+
+    fn join_boxed(&self, seeds: Vec<String>, deadline: Duration) -> BoxedCall<'_, JoinReport> {
+        Box::pin(async move {
+            let mut report = JoinReport::default();
+            let was_alone = !self.inner.shared.knows_other_host();
+            let joined = async {
+                join(&self.inner.commands, seeds, &mut report).await;
+                self.published().await;
+            };
+            // At the deadline the report shows which seeds are still pending.
+            let _ = timeout(deadline, joined).await;
+            if was_alone && report.members() > 1 {
+                self.inner.store.catch_up();
+            }
+            report
+        })
     }
 
     /// Replaces the seeds that were set with [`crate::Builder::seeds`]. The node retries the new seeds forever. Seeds
@@ -381,8 +388,7 @@ impl Node {
         seeds: impl IntoIterator<Item = S>,
     ) -> Result<(), NodeError> {
         let seeds = with_ports(seeds.into_iter().map(|seed| seed.to_string()))?;
-        let sent = self.inner.commands.send(Command::SetSeeds(seeds)).await;
-        sent.map_err(|_| NodeError::Stopped)
+        self.command(Command::SetSeeds(seeds)).await
     }
 
     /// Replaces this node's tags.
@@ -394,8 +400,12 @@ impl Node {
         &self,
         tags: impl IntoIterator<Item = (K, V)>,
     ) -> Result<(), NodeError> {
-        let tags: Tags = tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
-        self.set_own(OwnAttributes::Tags(tags)).await
+        let tags = tags.into_iter().map(|(key, value)| (key.into(), value.into()));
+        self.set_tags_boxed(tags.collect()).await
+    }
+
+    fn set_tags_boxed(&self, tags: Vec<(String, String)>) -> BoxedCall<'_, Result<(), NodeError>> {
+        self.set_own(OwnAttributes::Tags(map_of(tags)))
     }
 
     /// Sets one of this node's tags. Other tags are kept.
@@ -429,7 +439,14 @@ impl Node {
         changes: impl IntoIterator<Item = (K, Option<V>)>,
     ) -> Result<(), NodeError> {
         let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into)));
-        self.set_own(OwnAttributes::SomeTags(changes.collect())).await
+        self.change_tags_boxed(changes.collect()).await
+    }
+
+    fn change_tags_boxed(
+        &self,
+        changes: Vec<(String, Option<String>)>,
+    ) -> BoxedCall<'_, Result<(), NodeError>> {
+        self.set_own(OwnAttributes::SomeTags(map_of(changes)))
     }
 
     /// Sets whether the application is ready for work. This does not affect liveness: a node that is not ready for work
@@ -551,17 +568,27 @@ impl Node {
     /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has
     /// stopped.
     pub async fn view_of(&self, name: &str) -> Result<RemoteView, NodeError> {
-        if name == self.name() {
-            return Ok(RemoteView::own(&self.inner.name, &self.inner.shared));
-        }
-        let no_answer = |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
-        let reply = self.requester().ask(name, Request::View, Delivery::default()).await?;
-        let ViewMessage { reply, details, .. } =
-            ViewMessage::decode(&reply).map_err(|error| no_answer(error.to_string()))?;
-        if reply.name.as_str() != name {
-            return Err(no_answer(format!("another member, {}, is at its address", reply.name)));
-        }
-        Ok(RemoteView::new(reply, details.as_deref(), self.now()))
+        self.view_of_boxed(name).await
+    }
+
+    fn view_of_boxed<'a>(&'a self, name: &'a str) -> BoxedCall<'a, Result<RemoteView, NodeError>> {
+        Box::pin(async move {
+            if name == self.name() {
+                return Ok(RemoteView::own(&self.inner.name, &self.inner.shared));
+            }
+            let no_answer =
+                |problem: String| NodeError::NoAnswer { member: name.to_owned(), problem };
+            let reply = self.requester().ask(name, Request::View, Delivery::default()).await?;
+            let ViewMessage { reply, details, .. } =
+                ViewMessage::decode(&reply).map_err(|error| no_answer(error.to_string()))?;
+            if reply.name.as_str() != name {
+                return Err(no_answer(format!(
+                    "another member, {}, is at its address",
+                    reply.name
+                )));
+            }
+            Ok(RemoteView::new(reply, details.as_deref(), self.now()))
+        })
     }
 
     /// Lets a new session apply the bans and parameters that its agent has from a state file and does not gossip.
@@ -598,8 +625,10 @@ impl Node {
         &self.inner.services
     }
 
-    async fn set_own(&self, change: OwnAttributes) -> Result<(), NodeError> {
-        Ok(self.execute(|reply| Command::SetAttributes(change, reply)).await??)
+    fn set_own(&self, change: OwnAttributes) -> BoxedCall<'_, Result<(), NodeError>> {
+        Box::pin(
+            async move { Ok(self.execute(|reply| Command::SetAttributes(change, reply)).await??) },
+        )
     }
 
     /// Returns the driver's reply to a command, once readers see its effect.
@@ -615,14 +644,18 @@ impl Node {
     }
 
     /// Waits until readers see all that the driver has done so far.
-    async fn published(&self) {
-        let (reply, answer) = oneshot::channel();
-        // Both fail only if the driver has ended, and it publishes everything first.
-        let _ = self.command(Command::Barrier(reply)).await;
-        let _ = answer.await;
+    fn published(&self) -> BoxedCall<'_, ()> {
+        Box::pin(async move {
+            let (reply, answer) = oneshot::channel();
+            // Both fail only if the driver has ended, and it publishes everything first.
+            let _ = self.command(Command::Barrier(reply)).await;
+            let _ = answer.await;
+        })
     }
 
-    pub(crate) async fn command(&self, command: Command) -> Result<(), NodeError> {
-        self.inner.commands.send(command).await.map_err(|_| NodeError::Stopped)
+    pub(crate) fn command(&self, command: Command) -> BoxedCall<'_, Result<(), NodeError>> {
+        Box::pin(
+            async move { self.inner.commands.send(command).await.map_err(|_| NodeError::Stopped) },
+        )
     }
 }

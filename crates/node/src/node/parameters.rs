@@ -18,6 +18,7 @@ use crate::problem::{Problem, ProblemKind, ProblemReporter};
 use crate::rpc::client::Delivery;
 use crate::shared::command::Command;
 use crate::stats::Parameters;
+use crate::task::BoxedCall;
 
 const WINDOW_PERIODS: u32 = 10;
 
@@ -46,24 +47,34 @@ impl Node {
         detector: Detector,
         detection_time: Duration,
     ) -> Result<Parameters, NodeError> {
-        let earlier_period = self.parameters().period;
-        let parameters = self
-            .execute(|reply| Command::SetParameters { detector, detection_time, reply })
-            .await??;
-        if parameters.period != earlier_period {
-            let members = self.members();
-            let hosts = members.live().filter(|member| {
-                !members.is_session(member) && member.name().as_str() != self.name()
-            });
-            let names = hosts.take(ASKED_MAX).map(|member| member.name().clone()).collect();
-            self.spawn(follow_adoption(
-                self.downgrade(),
-                parameters.period,
-                names,
-                self.problem_reporter(),
-            ));
-        }
-        Ok(parameters)
+        self.set_parameters_boxed(detector, detection_time).await
+    }
+
+    fn set_parameters_boxed(
+        &self,
+        detector: Detector,
+        detection_time: Duration,
+    ) -> BoxedCall<'_, Result<Parameters, NodeError>> {
+        Box::pin(async move {
+            let earlier_period = self.parameters().period;
+            let parameters = self
+                .execute(|reply| Command::SetParameters { detector, detection_time, reply })
+                .await??;
+            if parameters.period != earlier_period {
+                let members = self.members();
+                let hosts = members.live().filter(|member| {
+                    !members.is_session(member) && member.name().as_str() != self.name()
+                });
+                let names = hosts.take(ASKED_MAX).map(|member| member.name().clone()).collect();
+                self.spawn(follow_adoption(
+                    self.downgrade(),
+                    parameters.period,
+                    names,
+                    self.problem_reporter(),
+                ));
+            }
+            Ok(parameters)
+        })
     }
 
     /// What a member tells an inspector besides its table. `None` if it does not answer.

@@ -9,6 +9,7 @@ use crate::node::{Inner, Node};
 use crate::shared::command::Command;
 #[cfg(doc)]
 use crate::store::Store;
+use crate::task::BoxedCall;
 
 /// Upper bound of a shutdown, even if the driver hangs.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,7 +53,11 @@ impl Node {
     /// assumed to have arrived by gossip; call [`Store::spread`] first to have every peer confirm them. The node logs a
     /// warning if writes may be lost, and also if it is the last member and holds shared maps.
     pub async fn leave(&self, deadline: Duration) -> Leave {
-        self.flush_and_leave(deadline).instrument(self.span().clone()).await
+        self.leave_boxed(deadline).await
+    }
+
+    fn leave_boxed(&self, deadline: Duration) -> BoxedCall<'_, Leave> {
+        Box::pin(self.flush_and_leave(deadline).instrument(self.span().clone()))
     }
 
     async fn flush_and_leave(&self, deadline: Duration) -> Leave {
@@ -96,15 +101,21 @@ impl Node {
     /// Stops the node, frees its port, and writes its state and history files. Takes at most 5 seconds. Call
     /// [`Node::leave`] first, or peers will declare this node failed.
     pub async fn shutdown(&self) {
-        let stopped = async {
-            // Fails only if the driver has already ended.
-            let _ = self.command(Command::Shutdown).await;
-            self.inner.shared.stopped().await;
-            let mut written = self.inner.written.clone();
-            while written.changed().await.is_ok() {}
-        };
-        if timeout(SHUTDOWN_TIMEOUT, stopped).await.is_err() {
-            self.inner.driver.abort();
-        }
+        self.shutdown_boxed().await
+    }
+
+    fn shutdown_boxed(&self) -> BoxedCall<'_, ()> {
+        Box::pin(async move {
+            let stopped = async {
+                // Fails only if the driver has already ended.
+                let _ = self.command(Command::Shutdown).await;
+                self.inner.shared.stopped().await;
+                let mut written = self.inner.written.clone();
+                while written.changed().await.is_ok() {}
+            };
+            if timeout(SHUTDOWN_TIMEOUT, stopped).await.is_err() {
+                self.inner.driver.abort();
+            }
+        })
     }
 }

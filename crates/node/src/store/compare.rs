@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::store::{LOOK_INTERVAL, Store};
+use crate::task::BoxedCall;
 
 /// This many peers are asked.
 const PEERS: usize = 8;
@@ -26,20 +27,22 @@ impl Store {
     /// What keeps this node from holding all entries that its peers hold now. `None` if it holds them.
     ///
     /// [`Store::complete`] is not enough: a node that began a cluster is complete, also if an older cluster then finds it.
-    pub(crate) async fn lacks_entries(&self) -> Option<String> {
-        let progress = self.downloads().progress().map(|progress| progress.to_string());
-        // Comparisons would take bandwidth from the transfer.
-        if progress.is_some() && !self.lock().has_caught_up() {
-            return progress;
-        }
-        let mut comparisons = JoinSet::new();
-        for peer in self.nearest_peers().into_iter().take(PEERS) {
-            comparisons.spawn(self.clone().lacks_entries_of(peer));
-        }
-        let reason = comparisons.join_all().await.into_iter().flatten().min()?;
-        Some(match progress {
-            Some(progress) => format!("{reason}; {progress}"),
-            None => reason,
+    pub(crate) fn lacks_entries(&self) -> BoxedCall<'_, Option<String>> {
+        Box::pin(async move {
+            let progress = self.downloads().progress().map(|progress| progress.to_string());
+            // Comparisons would take bandwidth from the transfer.
+            if progress.is_some() && !self.lock().has_caught_up() {
+                return progress;
+            }
+            let mut comparisons = JoinSet::new();
+            for peer in self.nearest_peers().into_iter().take(PEERS) {
+                comparisons.spawn(self.clone().lacks_entries_of(peer));
+            }
+            let reason = comparisons.join_all().await.into_iter().flatten().min()?;
+            Some(match progress {
+                Some(progress) => format!("{reason}; {progress}"),
+                None => reason,
+            })
         })
     }
 

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::store::{ASK_INTERVAL, Store};
+use crate::task::BoxedCall;
 
 /// At most this many members are asked at once, which leaves connections for other requests.
 const REQUESTS_MAX: usize = 32;
@@ -24,22 +25,28 @@ impl Store {
     ///
     /// This method opens a connection to each live member. Cancel safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
-        let mut missing: BTreeSet<Name> =
-            self.live_peers().iter().map(|it| it.name().clone()).collect();
-        let mut requests = JoinSet::new();
-        let turns = Arc::new(Semaphore::new(REQUESTS_MAX));
-        for name in &missing {
-            requests.spawn(self.clone().refresh_member(name.clone(), Arc::clone(&turns)));
-        }
-        let answers = async {
-            while let Some(answered) = requests.join_next().await {
-                if let Ok(Some(name)) = answered {
-                    missing.remove(&name);
-                }
+        self.refresh_boxed(deadline).await
+    }
+
+    fn refresh_boxed(&self, deadline: Duration) -> BoxedCall<'_, Vec<Name>> {
+        Box::pin(async move {
+            let mut missing: BTreeSet<Name> =
+                self.live_peers().iter().map(|it| it.name().clone()).collect();
+            let mut requests = JoinSet::new();
+            let turns = Arc::new(Semaphore::new(REQUESTS_MAX));
+            for name in &missing {
+                requests.spawn(self.clone().refresh_member(name.clone(), Arc::clone(&turns)));
             }
-        };
-        let _ = timeout(deadline, answers).await;
-        missing.into_iter().collect()
+            let answers = async {
+                while let Some(answered) = requests.join_next().await {
+                    if let Ok(Some(name)) = answered {
+                        missing.remove(&name);
+                    }
+                }
+            };
+            let _ = timeout(deadline, answers).await;
+            missing.into_iter().collect()
+        })
     }
 
     /// For the agent: one attempt of [`Store::refresh`] for one member. Returns whether its keys are here.

@@ -109,7 +109,6 @@ pub mod quorum;
 mod random;
 mod rpc;
 mod shared;
-mod sort;
 mod start;
 mod state_file;
 pub mod stats;

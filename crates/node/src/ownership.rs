@@ -26,6 +26,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
+use headcount_state::sort::sort_by;
 use headcount_state::{Life, MemberId, Name};
 use headcount_swim::{Event, Member, Members};
 use tokio::runtime::Handle;
@@ -37,7 +38,6 @@ use crate::node::Node;
 use crate::shared::events::Events;
 use crate::shared::key_holders::{KeyHolders, SortedMembers, takes_keys};
 use crate::shared::pause::pause_after;
-use crate::sort::sort_by;
 use crate::task::boxed;
 
 /// Seed of the key hash, so that a key and a member's name of the same text have different hashes.

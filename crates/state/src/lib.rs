@@ -64,6 +64,8 @@ mod rules;
 #[cfg(feature = "serde")]
 mod serialize;
 mod sketch;
+#[doc(hidden)]
+pub mod sort;
 mod summary;
 mod table;
 mod text;

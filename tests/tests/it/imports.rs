@@ -27,8 +27,8 @@ crates/node/src
     shared
     problem
     listing presence quorum random transport
-    error
-    clock doubt files lookup sort stats task text
+    error lookup
+    clock doubt files stats task text
 
 crates/node/src/rpc
     client

@@ -7,7 +7,8 @@
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use crate::sort::sort_by_key;
+use headcount_state::sort::sort_by_key;
+
 use crate::text::Network;
 
 /// Linux lists its IPv6 addresses here with their flags, which `getifaddrs` leaves out.

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use headcount_state::sort::map_of;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use crate::discovery::seeds::ResolvedSeeds;
-use crate::sort::map_of;
 
 /// The attempts of the first wave.
 const FIRST_WAVE: usize = 3;

@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use headcount_analytics::{History, HistoryReport};
+use headcount_state::sort::map_of;
 use headcount_state::{Name, OwnAttributes, Serving, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Member, Members};
 use headcount_wire::{Request, ViewMessage};
@@ -39,7 +40,6 @@ use crate::shared::command::Command;
 use crate::shared::contacts::Contacts;
 use crate::shared::events::Events;
 use crate::shared::remote_view::RemoteView;
-use crate::sort::map_of;
 use crate::stats::{Condition, NodeStats, Parameters, Part};
 use crate::store::Store;
 use crate::task::{BoxedCall, boxed};

@@ -10,12 +10,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use headcount_state::sort::sort_by_key;
 use headcount_state::{MemberId, Name, Time, Version};
 use headcount_swim::{Engine, Member, MemberEnd, Members};
 
 use super::Contact;
 use crate::presence::saved::SavedPeer;
-use crate::sort::sort_by_key;
 
 /// The state file has at most this many live peers, and as many others.
 const SAVED_MAX: usize = 64;

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_heartbeat::LinkCondition;
+use headcount_state::sort::{map_of, sort_by_key};
 use headcount_state::{MemberId, Name, Reason, Standing, Status, Time, rough_duration};
 use headcount_swim::{ClusterHealth, Member, Members};
 
@@ -14,7 +15,6 @@ use crate::listing::Listing;
 use crate::problem::seeds::SeedProblems;
 use crate::problem::{Problem, cluster};
 use crate::quorum::{Basis, Quorum};
-use crate::sort::{map_of, sort_by_key};
 use crate::stats::{Condition, Part};
 use crate::text;
 

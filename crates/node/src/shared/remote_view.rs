@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_heartbeat::LinkCondition;
+use headcount_state::sort::sort_by;
 use headcount_state::{MemberId, Name, Time};
 use headcount_swim::Member;
 use headcount_wire::{LinkReport, ViewMessage, ViewReply};
@@ -12,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use crate::listing::Listing;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
-use crate::sort::sort_by;
 use crate::text::escape_controls;
 
 /// Another member's view of the cluster, from [`Node::view_of`](crate::Node::view_of).

@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use headcount_state::sort::sort_by_key;
 use headcount_state::{Status, Time};
 use headcount_store::HandOver;
 use headcount_swim::Member;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::sort::sort_by_key;
 use crate::store::{ASK_INTERVAL, Store, process};
 
 /// A flush takes this long at most, whatever the deadline of the leave.

@@ -47,6 +47,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
+use headcount_state::sort::sort_by_key;
 use headcount_state::{Instance, MemberId, Name, Time};
 pub use headcount_store::{
     Batch, Change, EntryChange, Error, Key, KeyRevision, Keys, Limits, Published,
@@ -59,7 +60,6 @@ use tokio::time::{sleep, timeout};
 use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::shared::Shared;
-use crate::sort::sort_by_key;
 use crate::transport::meter::Meter;
 use downloads::Downloads;
 use first_sync::FirstSync;

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use headcount_state::sort::{sort_by, sort_by_key};
 use serde::{Deserialize, Serialize};
 
 use super::{MemberReport, ReportView};
 use crate::node::Node;
-use crate::sort::{sort_by, sort_by_key};
 
 /// A reply has the reports of at most this many members.
 const MEMBERS_MAX: usize = 1_024;

@@ -26,6 +26,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use headcount_state::sort::{map_of, sort_by};
 use headcount_state::{Evidence, MemberId, Name, Time};
 use headcount_swim::{Census, Event, Member, Members};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -33,7 +34,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::listing::Listing;
 use crate::node::Node;
 use crate::problem::Problem;
-use crate::sort::{map_of, sort_by};
 use crate::text::spare;
 pub use health::{ContactView, HealthView, LinkView};
 pub use keys::{KeyView, KeysView};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use headcount_state::Status;
+use headcount_state::sort::map_of;
 use headcount_swim::Member;
 use serde::{Deserialize, Serialize};
 
 use crate::node::Node;
-use crate::sort::map_of;
 
 /// What a member reports about its process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

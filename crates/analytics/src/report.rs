@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use headcount_state::sort::sort_by;
 use headcount_state::{MemberId, Name};
 
 use crate::History;
@@ -113,7 +114,7 @@ impl History {
             }
         }
         cluster.availability_mean = (count > 0).then(|| sum / f64::from(count));
-        members.sort_by(|a, b| {
+        sort_by(&mut members, |a, b| {
             let availability = |r: &Reliability| r.totals.availability().unwrap_or(1.0);
             let failures = b.totals.failures.cmp(&a.totals.failures);
             let least = || availability(a).total_cmp(&availability(b));

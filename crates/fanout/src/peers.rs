@@ -8,9 +8,8 @@
 //! Both use the same list. A random position gives a random member whatever the order of the list
 //! is.
 
-use std::collections::BTreeSet;
-
 use headcount_state::MemberId;
+use headcount_state::sort::sorted_distinct;
 use rand::Rng;
 
 use crate::probe_order::ProbeOrder;
@@ -154,9 +153,8 @@ impl Peers {
     }
 
     fn urn(&self, exclude: &[MemberId]) -> Urn {
-        let excluded: BTreeSet<usize> =
-            exclude.iter().filter_map(|&id| self.order.members().position_of(id)).collect();
-        Urn::new(self.len(), excluded.into_iter().rev())
+        let excluded = exclude.iter().filter_map(|&id| self.order.members().position_of(id));
+        Urn::new(self.len(), sorted_distinct(excluded).into_iter().rev())
     }
 
     fn draw<R: Rng + ?Sized>(&self, urn: &mut Urn, rng: &mut R) -> Option<MemberId> {
@@ -166,6 +164,8 @@ impl Peers {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::fixture::{CountingRng, chi_square, member, seeded};
     use proptest::collection::vec;

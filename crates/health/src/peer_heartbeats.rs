@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headcount_state::sort::sort_by;
 use headcount_state::{IdIndex, Life, MemberId, Time};
 
 /// The contents of a peer's latest heartbeat.
@@ -162,7 +163,7 @@ impl PeerHeartbeats {
             all.select_nth_unstable_by(count, |a, b| b.cmp(a));
         }
         all.truncate(count);
-        all.sort_unstable_by(|a, b| b.cmp(a));
+        sort_by(&mut all, |a, b| b.cmp(a));
         all.into_iter().map(|(_, peer)| peer).collect()
     }
 

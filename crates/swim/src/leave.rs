@@ -17,6 +17,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use headcount_state::sort::sort;
 use headcount_state::{MemberId, Record, Status, Time};
 
 use crate::shared::context::Context;
@@ -227,7 +228,7 @@ fn latest(cx: &Context<'_>, count: usize, matches: impl Fn(&Record<'_>) -> bool)
     let records = records.filter(|it| is_recent(it) && matches(it));
     let mut recent: Vec<(Reverse<Time>, MemberId)> =
         records.map(|record| (Reverse(record.since), record.id())).collect();
-    recent.sort_unstable();
+    sort(&mut recent);
     recent.into_iter().take(count).map(|(_, id)| id).collect()
 }
 

@@ -1,9 +1,10 @@
 //! What the engine carries for the members' keys: a hash of them in every heartbeat, and news in datagrams. The
 //! engine passes these on as bytes. Drivers keep a [`Store`] beside it, and decode them by [`StoreInput::pass_to`].
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use headcount_state::sort::set_of;
 use headcount_state::{MemberId, Time};
 use headcount_store::Store;
 use headcount_wire::{Body, Heartbeat, decode_store_message};
@@ -39,7 +40,7 @@ impl StoreInput {
 pub fn follow_members(store: &mut Store, event: &Event) {
     match event {
         Event::Snapshot(members) | Event::Gap { members, .. } => {
-            let known: BTreeSet<MemberId> = members.iter().map(Member::id).collect();
+            let known = set_of(members.iter().map(Member::id));
             store.retain_members(|id| known.contains(&id));
             members.iter().for_each(|member| follow_member(store, member));
         }
@@ -90,6 +91,8 @@ impl StoreNews {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use headcount_store::{Limits, Output};
 
     use super::*;

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use headcount_state::sort::sort;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -212,7 +213,7 @@ async fn source_addresses(bound: SocketAddr, seeds: &[String]) -> Vec<(&str, IpA
             found.push((index, source));
         }
     }
-    found.sort_unstable();
+    sort(&mut found);
     found.into_iter().map(|(index, source)| (seeds[index].as_str(), source)).collect()
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::sort::map_of;
+use headcount_state::sort::{map_of, set_of};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
@@ -135,7 +135,7 @@ impl SeedSearch {
             // A stranger that answers a ping becomes a member, but only a join brings the rest of its cluster at once.
             let mut admitters = self.admitting.iter().filter_map(|seed| heard.get(seed));
             if self.pinged.is_empty() || admitters.any(|member| !self.known.contains(member)) {
-                self.known = members.collect();
+                self.known = set_of(members);
             }
 
             let has_aliases = self.admitting.difference(&self.known).count() >= ALIASES_MAX;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use headcount_state::sort::sort;
 use headcount_swim::{Member, Members};
 
 use super::Contact;
@@ -90,7 +91,7 @@ impl Snapshot {
 fn names<'a>(peers: impl Iterator<Item = &'a Peer>) -> Vec<String> {
     let mut names = Vec::from_iter(peers.map(|peer| peer.saved.name.clone()));
     names.retain(|name| !name.is_empty());
-    names.sort_unstable();
+    sort(&mut names);
     names.dedup();
     names
 }

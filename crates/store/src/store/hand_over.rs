@@ -1,7 +1,7 @@
 //! Hands the entries of shared maps to the remaining peers before a graceful leave, and checks that a member that has
 //! rejoined has the entries again.
 
-use std::collections::BTreeSet;
+use headcount_state::sort::set_of;
 
 use crate::item::{Held, Item};
 use crate::message::{Message, Update};
@@ -43,7 +43,7 @@ impl HandOver {
         if (1..=SYMBOLS_MAX).contains(&reply.symbols.len())
             && let Some(differing) = store.differing(&reply.symbols)
         {
-            let differing: BTreeSet<u64> = differing.iter().map(|held| held.item.id()).collect();
+            let differing = set_of(differing.iter().map(|held| held.item.id()));
             self.unlisted.retain(|id| differing.contains(id));
         }
     }

@@ -2,6 +2,7 @@
 
 use headcount_health::Basis;
 use headcount_state::Name;
+use headcount_state::sort::sort;
 
 use crate::config::{ConfigError, within};
 
@@ -48,7 +49,7 @@ impl Electorate {
                     return Err(wrong(format!("a list of {} names", names.len()), range));
                 }
                 let mut sorted: Vec<&Name> = names.iter().collect();
-                sorted.sort_unstable();
+                sort(&mut sorted);
                 match sorted.windows(2).find(|pair| pair[0] == pair[1]) {
                     Some(pair) => {
                         let value = format!("a list that contains {:?} twice", pair[0].as_str());

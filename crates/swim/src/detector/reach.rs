@@ -15,6 +15,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headcount_state::sort::sort;
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 
 use super::link_state::LinkState;
@@ -101,7 +102,7 @@ impl Reach {
 /// This node's report, sorted by id: the `silent` members, and then those whose links have been bad for longest.
 fn report(mut silent: Vec<MemberId>, mut bad_since: Vec<(Time, MemberId)>) -> Vec<MemberId> {
     bad_since.retain(|(_, id)| !silent.contains(id));
-    bad_since.sort_unstable();
+    sort(&mut bad_since);
     silent.extend(bad_since.into_iter().map(|(_, id)| id));
     silent.truncate(MAX_UNREACHABLE);
     silent.sort_unstable();

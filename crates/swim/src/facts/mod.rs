@@ -21,9 +21,8 @@ pub(crate) mod source;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
-
-use headcount_state::{MemberId, Time};
+use headcount_state::Time;
+use headcount_state::sort::set_of;
 use headcount_wire::{Ban, Facts, FactsMessage, Parameters, Target, update_bytes};
 
 use crate::config::Config;
@@ -123,7 +122,7 @@ impl ClusterFacts {
         };
         let banned = settings.into_iter().flat_map(|settings| settings.bans.keys().copied());
         let ids = banned.chain(self.members.differing(&request.buckets, scope));
-        let ids: BTreeSet<MemberId> = ids.filter(|id| id.as_u64() >= request.cursor).collect();
+        let ids = set_of(ids.filter(|id| id.as_u64() >= request.cursor));
 
         let ban_bytes = |ban: &Ban| ban.name.as_str().len() + ban.reason.len() + BAN_OVERHEAD_BYTES;
         let mut bytes: usize = facts.older_bans.iter().map(ban_bytes).sum();

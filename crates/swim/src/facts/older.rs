@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use headcount_state::sort::sort_by_key;
 use headcount_state::{Instance, Life, MemberId, Status, Table, Update};
 use headcount_wire::{
     Ban, BanFact, FACTS_VERSION, Facts, FactsMessage, Heartbeat, Hello, MAX_BANS, Parameters,
@@ -77,7 +78,7 @@ pub(crate) fn settings(epoch: u32, bans: Vec<Ban>, parameters: Option<Parameters
 /// The bans that fit the list of an older release: those that last longest.
 pub(crate) fn within_limit(mut bans: Vec<Ban>) -> Vec<Ban> {
     if bans.len() > MAX_BANS {
-        bans.sort_by_key(|ban| Reverse(ban.until_ms));
+        sort_by_key(&mut bans, |ban| Reverse(ban.until_ms));
         bans.truncate(MAX_BANS);
     }
     bans

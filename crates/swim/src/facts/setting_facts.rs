@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use headcount_state::MemberId;
+use headcount_state::sort::sort;
 use headcount_wire::{Ban, BanFact, Facts, Parameters};
 
 use crate::facts::older::OlderSettings;
@@ -43,7 +44,7 @@ impl SettingFacts {
             let ranks =
                 self.bans.iter().map(|(id, it)| (it.ban.until_ms > unix_ms, it.stamp_ms, *id));
             let mut ranks: Vec<_> = ranks.collect();
-            ranks.sort_unstable();
+            sort(&mut ranks);
             for (.., id) in &ranks[..excess] {
                 self.bans.remove(id);
             }
@@ -54,7 +55,7 @@ impl SettingFacts {
     pub(super) fn bans_at(&self, unix_ms: u64) -> Vec<Ban> {
         let counts = |fact: &&BanFact| !self.older.overrides_ban(fact);
         let mut facts: Vec<&BanFact> = self.bans.values().filter(counts).collect();
-        facts.sort_unstable();
+        sort(&mut facts);
         let older =
             self.older.bans().filter(|ban| self.bans.get(&ban.name.id()).filter(counts).is_none());
         let bans = older.chain(facts.into_iter().map(|fact| &fact.ban));

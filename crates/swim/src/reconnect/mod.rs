@@ -10,10 +10,10 @@
 mod lost;
 mod turns;
 
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use headcount_state::sort::sorted_distinct;
 use headcount_state::{MemberId, Time};
 use headcount_wire::{Body, Purpose, Target};
 use rand::RngExt;
@@ -221,16 +221,20 @@ impl Reconnect {
                 address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST;
             ((!is_localhost).then_some(address.ip()), address.port())
         };
-        let mut unknown: BTreeSet<_> = self.seeds.iter().map(|seed| key(seed.address)).collect();
+        let keys = sorted_distinct(self.seeds.iter().map(|seed| key(seed.address)));
+        let mut is_unknown = vec![true; keys.len()];
         for record in cx.table.live() {
             let address = record.attributes.address;
-            unknown.remove(&key(address));
-            unknown.remove(&(None, address.port()));
+            for known in [key(address), (None, address.port())] {
+                if let Ok(place) = keys.binary_search(&known) {
+                    is_unknown[place] = false;
+                }
+            }
         }
         self.seeds
             .iter()
             .map(|seed| seed.address)
-            .filter(|it| unknown.contains(&key(*it)))
+            .filter(|it| keys.binary_search(&key(*it)).is_ok_and(|place| is_unknown[place]))
             .collect()
     }
 

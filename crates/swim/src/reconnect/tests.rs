@@ -1,5 +1,7 @@
 //! Which addresses are contacted, and how often.
 
+use std::collections::BTreeSet;
+
 use headcount_state::Status;
 
 use super::*;

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use headcount_state::sort::{set_of, sort_by_key};
 use headcount_state::{AttributesVersion, Evidence, Life, MemberId, Record, Status, Time, Update};
 
 use crate::config::Config;
@@ -221,7 +222,7 @@ impl Replacements {
             kept.or_else(|| Some(table.get(id)?.attributes.address))
         };
         let missing: Vec<_> = lost.after(None).filter_map(|id| Some((id, address(id)?))).collect();
-        self.vacated = missing.iter().map(|(_, address)| address_key(address)).collect();
+        self.vacated = set_of(missing.iter().map(|(_, address)| address_key(address)));
         self.decided.retain(|id, (_, successor)| match lost.lost_at(*id) {
             Some(_) => {
                 table.get(*successor).is_none_or(|it| Some(it.attributes.address) == address(*id))
@@ -241,7 +242,7 @@ impl Replacements {
         }
         // Otherwise each missing member at a crowded address would be compared with each live one.
         for crowd in occupants.values_mut().filter(|it| it.len() > OCCUPANTS_MAX) {
-            crowd.sort_by_key(|record| Reverse(self.arrival(record, fact_of)));
+            sort_by_key(crowd, |record| Reverse(self.arrival(record, fact_of)));
             crowd.truncate(OCCUPANTS_MAX);
         }
 
@@ -285,7 +286,7 @@ impl Replacements {
         }
 
         self.successors =
-            found.values().chain(self.decided.values().map(|(_, it)| it)).copied().collect();
+            set_of(found.values().chain(self.decided.values().map(|(_, it)| it)).copied());
         self.changes += u64::from(found != self.successor_of);
         self.successor_of = found;
         visited

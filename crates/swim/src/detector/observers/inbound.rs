@@ -7,6 +7,7 @@
 //! The cause is a wrong address, address translation or a firewall. Each refutation would bring the member
 //! back for some seconds, again and again.
 
+use headcount_state::sort::sort_by_key;
 use headcount_state::{Reason, Status, Time, Update};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
@@ -110,7 +111,7 @@ impl FailureDetector {
         let mut asked = Vec::new();
         cx.peers.sample(cx.rng, usize::MAX, &[], &mut asked);
         let lately = cx.now - self.timing.suppression();
-        asked.sort_by_key(|id| cx.heartbeats.get(*id).is_none_or(|heard| heard.at < lately));
+        sort_by_key(&mut asked, |id| cx.heartbeats.get(*id).is_none_or(|heard| heard.at < lately));
         asked.truncate(members);
         let target = Target::of(cx.table.own_id(), cx.table.own_life());
         for id in asked {

@@ -18,9 +18,10 @@
 //! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first such answer do not
 //! count as lost (`unreachable-after-stalls-without-udp`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use headcount_state::sort::sorted_distinct;
 use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
@@ -241,7 +242,7 @@ impl FailureDetector {
     pub(crate) fn measurements_due(&mut self, cx: &mut Context<'_>) {
         let measured = self.measurements.open.iter();
         let due = measured.filter(|(_, measurement)| measurement.due <= cx.now);
-        for subject in due.map(|(subject, _)| *subject).collect::<BTreeSet<MemberId>>() {
+        for subject in sorted_distinct(due.map(|(subject, _)| *subject)) {
             self.continue_measurement(cx, subject);
         }
     }

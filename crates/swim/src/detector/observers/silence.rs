@@ -14,6 +14,7 @@
 //! Most nodes do not normally ping a given member, and must first hear of its silence. That is why the guarantee of
 //! completeness allows 12 detection times.
 
+use headcount_state::sort::sort;
 use headcount_state::{MemberId, Standing, Time};
 
 use super::timing::RECHECKS_PER_PERIOD;
@@ -152,7 +153,7 @@ impl FailureDetector {
     pub(in crate::detector) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
         let silent = self.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
         let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
-        silent.sort_unstable();
+        sort(&mut silent);
 
         for (_, id) in silent.into_iter().take(count) {
             let record = self.records.entry(id);

@@ -16,6 +16,7 @@ mod distant_calls;
 mod doubt;
 mod event_contract;
 mod failed_joins;
+mod futures;
 mod histories;
 mod isolation;
 mod last_writes;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use headcount_state::{ChangeKind, MemberId, Time};
 
-use super::observers::timing::Timing;
+use super::timing::Timing;
 use crate::detector::FailureDetector;
 use crate::lifecycle::{LifeCycle, MemberChange};
 use crate::shared::context::Context;
@@ -76,7 +76,7 @@ const UNANSWERED_CASES_MAX: usize = 3;
 
 /// This node's own recent history.
 #[derive(Clone, Debug, Default)]
-pub(super) struct OwnHistory {
+pub(crate) struct OwnHistory {
     stalled_until: Time,
     /// When it judges members again after its last stall.
     resumes: Time,

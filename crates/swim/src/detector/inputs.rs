@@ -5,8 +5,8 @@ use std::time::Duration;
 use headcount_state::{MemberId, Reason, Time, Version};
 use headcount_wire::{Heartbeat, Hello};
 
-use crate::detector::link::DatagramPath;
-use crate::detector::observers::backoff::Backoff;
+use crate::detector::records::link::DatagramPath;
+use crate::detector::rejoin::backoff::Backoff;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::Context;

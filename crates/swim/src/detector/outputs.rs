@@ -7,10 +7,10 @@ use headcount_state::sort::sort_by;
 use headcount_state::{Claim, MemberId, Reason, Time, Update};
 
 use crate::detector::FailureDetector;
-use crate::detector::link::LinkRecord;
 use crate::detector::local_health::LocalHealth;
-use crate::detector::observers::timing::COMMON_LOSS;
-use crate::detector::record::HEARD_MAX;
+use crate::detector::records::HEARD_MAX;
+use crate::detector::records::link::LinkRecord;
+use crate::detector::timing::COMMON_LOSS;
 use crate::member::Observed;
 
 /// A link as this node measures it.

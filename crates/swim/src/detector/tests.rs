@@ -12,7 +12,7 @@ use headcount_state::{
 };
 use headcount_wire::{Body, Finding, Target};
 
-use super::observers::investigation::Opinion;
+use super::records::investigation::Opinion;
 use super::{Conclusion, FailureDetector};
 use crate::lifecycle::{LifeCycle, MemberChange};
 use crate::shared::SharedState;

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Reason, Record, Status, Time, Trust, Update};
 
-use super::record::Inquiry;
+use super::records::Inquiry;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 use crate::shared::pings::{Purpose, Via};
@@ -49,7 +49,7 @@ pub(super) enum Length {
 
 /// The verification of one claim.
 #[derive(Clone, Debug)]
-pub(super) struct Verification {
+pub(crate) struct Verification {
     pub(super) claim: Update,
     pings: u32,
     /// Acks of the member. Only they count: a member that cannot receive still sends.
@@ -65,7 +65,7 @@ impl Verification {
     }
 
     /// A stall postpones only the verdict, and only once, or a node that keeps stalling would accept no death.
-    pub(super) fn try_postpone(&mut self) -> bool {
+    pub(crate) fn try_postpone(&mut self) -> bool {
         self.pings >= self.pings_max() && !std::mem::replace(&mut self.is_postponed, true)
     }
 

@@ -7,7 +7,7 @@ use headcount_health::Agreement;
 use headcount_state::{Attributes, Change, ChangeKind, Life, MemberId, Status, Time, Version};
 use headcount_wire::{Hello, Target};
 
-use crate::detector::link::DatagramPath;
+use crate::detector::records::link::DatagramPath;
 use crate::engine::Engine;
 use crate::event::Event;
 use crate::lifecycle::Part;

@@ -14,9 +14,9 @@ use std::net::SocketAddr;
 
 use headcount_state::{Life, MemberId, Reason, Status, Time, Update};
 
-use super::investigation::evidence;
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
+use crate::detector::records::investigation::evidence;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::{Reason, Time};
 
-use super::timing::Timing;
+use crate::detector::timing::Timing;
 
 /// The port of the member refuses streams, and no firewall explains that.
 #[derive(Clone, Copy, Debug, Default)]

@@ -250,21 +250,13 @@
 //!   - Why: UDP may be blocked, or a seed may be a load balancer.
 //!   - Test: `load-balanced-seed`.
 
-pub(super) mod backoff;
 mod clock;
 mod closed_ports;
-pub(crate) mod damping;
 mod decision;
-pub(super) mod inbound;
-pub(crate) mod investigation;
 pub(super) mod link_test;
 mod lost_ping;
-pub(super) mod measurement;
 pub(super) mod neighbor;
 pub(crate) mod query;
 mod round;
-pub(super) mod silence;
-pub(super) mod sweep;
-pub(super) mod timing;
 pub(super) mod trust;
 pub(super) mod watch;

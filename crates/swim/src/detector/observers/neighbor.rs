@@ -10,10 +10,10 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 use headcount_wire::Finding;
 
-use super::investigation::Stage;
 use crate::detector::FailureDetector;
-use crate::detector::link::LinkRecord;
-use crate::detector::record::MemberRecord;
+use crate::detector::records::MemberRecord;
+use crate::detector::records::investigation::Stage;
+use crate::detector::records::link::LinkRecord;
 use crate::shared::context::Context;
 use crate::shared::outbox::{GOSSIP, Outgoing};
 
@@ -138,7 +138,7 @@ impl FailureDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::detector::link_state::LinkFault;
+    use crate::detector::records::link_state::LinkFault;
     use crate::shared::fixture::{START, after, id, shared_state};
 
     #[test]

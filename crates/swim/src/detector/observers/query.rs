@@ -20,9 +20,9 @@ use std::time::Duration;
 use headcount_state::{DelayMap, Life, MemberId, Status, Time};
 use headcount_wire::{Body, Finding, Target};
 
-use super::timing::REACH;
 use crate::detector::FailureDetector;
-use crate::detector::record::LastQuery;
+use crate::detector::records::LastQuery;
+use crate::detector::timing::REACH;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::shared::outbox::{Outgoing, Tunnel};
@@ -39,13 +39,13 @@ const ASKERS_MAX: usize = 16;
 /// A member that asked about a subject.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct QuerySender {
-    pub(super) id: MemberId,
+    pub(crate) id: MemberId,
     address: SocketAddr,
     nonce: u32,
     /// Acks to pings sent before this time do not count for it.
     since: Time,
     /// The answer may carry gossip: the query came from the recorded address, or that address is verified.
-    pub(super) may_gossip: bool,
+    pub(crate) may_gossip: bool,
     by_tunnel: bool,
 }
 
@@ -267,7 +267,7 @@ pub(crate) fn answer(
     cx.send(opinion(to, finding, last_ack_age, refused));
 }
 
-pub(super) fn opinion(
+pub(crate) fn opinion(
     to: &QuerySender,
     finding: Finding,
     last_ack_age: Duration,

@@ -18,9 +18,9 @@
 
 use headcount_state::{Evidence, MemberId, Reason, Record, Status, Update};
 
-use super::timing::REACH;
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
+use crate::detector::timing::REACH;
 use crate::detector::verification::Length;
 use crate::shared::context::Context;
 

@@ -255,7 +255,7 @@ impl FailureDetector {
     }
 
     /// Pings members besides the subject of the period, unless an answer is awaited already.
-    pub(super) fn ping_also(&mut self, cx: &mut Context<'_>, members: Vec<MemberId>) {
+    pub(crate) fn ping_also(&mut self, cx: &mut Context<'_>, members: Vec<MemberId>) {
         for id in members {
             if !self.records.get(id).has_inquiry() && !cx.pings.awaits(id) {
                 self.ping_subject(cx, id, Purpose::Watch);

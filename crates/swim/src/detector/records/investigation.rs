@@ -9,7 +9,7 @@ use crate::shared::context::Context;
 
 /// How far an investigation is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// The port of the member is tried.
     Port,
     /// A few observers are asked.
@@ -31,40 +31,40 @@ pub(super) enum Stage {
 
 /// One round of questions and its answers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Round {
-    pub(super) nonce: u32,
+pub(crate) struct Round {
+    pub(crate) nonce: u32,
     /// Members that have not answered yet.
-    pub(super) asked: Vec<MemberId>,
-    pub(super) vouched: usize,
-    pub(super) confirmed: Vec<MemberId>,
-    pub(super) refused: usize,
+    pub(crate) asked: Vec<MemberId>,
+    pub(crate) vouched: usize,
+    pub(crate) confirmed: Vec<MemberId>,
+    pub(crate) refused: usize,
     /// Nobody answered in time, so the round goes on: the questions are repeated, and late answers count.
-    pub(super) is_extended: bool,
+    pub(crate) is_extended: bool,
 }
 
 impl Round {
-    pub(super) fn has_asked(&self, id: MemberId) -> bool {
+    pub(crate) fn has_asked(&self, id: MemberId) -> bool {
         self.asked.contains(&id) || self.confirmed.contains(&id)
     }
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Investigation {
-    pub(super) life: Life,
+    pub(crate) life: Life,
     /// When the first lost ping was sent. An ack to a later ping ends the investigation.
-    pub(super) silent_since: Time,
+    pub(crate) silent_since: Time,
     /// The member's last ack to anyone who was asked. The silence counts from here.
-    pub(super) last_ack: Time,
-    pub(super) stage: Stage,
-    pub(super) round: Round,
+    pub(crate) last_ack: Time,
+    pub(crate) stage: Stage,
+    pub(crate) round: Round,
     /// Whether a round ended in which nobody vouched.
-    pub(in crate::detector) is_unvouched: bool,
+    pub(crate) is_unvouched: bool,
     /// A member that keeps the subject's will has objected to a verdict from a refused connection alone.
-    pub(super) is_refusal_disputed: bool,
+    pub(crate) is_refusal_disputed: bool,
 }
 
 impl Investigation {
-    pub(super) fn new(
+    pub(crate) fn new(
         life: Life,
         silent_since: Time,
         last_ack: Time,

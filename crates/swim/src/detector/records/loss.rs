@@ -31,7 +31,7 @@ pub(crate) struct LossScore {
 }
 
 impl LossScore {
-    pub(super) fn lost(&mut self) {
+    pub(crate) fn lost(&mut self) {
         self.acked_in_a_row = 0;
         if self.lost_in_a_row < COUNTED_IN_A_ROW {
             self.lost_in_a_row += 1;
@@ -40,7 +40,7 @@ impl LossScore {
     }
 
     /// An ack has arrived in time.
-    pub(super) fn acked(&mut self) {
+    pub(crate) fn acked(&mut self) {
         self.lost_in_a_row = 0;
         self.acked_in_a_row += 1;
         if self.acked_in_a_row == HEALED_ACKS {
@@ -50,7 +50,7 @@ impl LossScore {
         }
     }
 
-    pub(super) fn keeps_losing_pings(self) -> bool {
+    pub(crate) fn keeps_losing_pings(self) -> bool {
         self.score == LOSSY_SCORE
     }
 }

@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount_state::sort::sort;
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 
-use super::link_state::LinkState;
-use super::observers::timing::RECHECKS_PER_PERIOD;
-use super::record::{MemberRecord, Records};
+use crate::detector::records::link_state::LinkState;
+use crate::detector::records::{MemberRecord, Records};
+use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::{LifeCycle, Size};
 use crate::shared::context::Context;
@@ -48,7 +48,7 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    pub(super) fn is_alone(&self) -> bool {
+    pub(crate) fn is_alone(&self) -> bool {
         self.alone
     }
 
@@ -58,11 +58,11 @@ impl Reach {
     }
 
     /// The members that any member reports, in id order.
-    pub(super) fn reported(&self) -> impl Iterator<Item = MemberId> {
+    pub(crate) fn reported(&self) -> impl Iterator<Item = MemberId> {
         self.reporters.keys().copied()
     }
 
-    pub(super) fn is_reported(&self, id: MemberId) -> bool {
+    pub(crate) fn is_reported(&self, id: MemberId) -> bool {
         self.reporters.contains_key(&id)
     }
 
@@ -117,12 +117,12 @@ impl LifeCycle for Reach {
 
 impl FailureDetector {
     /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
-    pub(super) fn is_unreachable(&self, id: MemberId) -> bool {
+    pub(crate) fn is_unreachable(&self, id: MemberId) -> bool {
         self.reach.alone || self.records.get(id).is_unreachable()
     }
 
     /// Applies a transition that may make a member reachable or unreachable.
-    pub(super) fn change_link(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
+    pub(crate) fn change_link(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
         self.change_reach(id, |records| records.change_state(id, transition));
     }
 
@@ -138,7 +138,7 @@ impl FailureDetector {
     }
 
     /// Others vouch for a member that does not answer this node: measures its link.
-    pub(super) fn silent_but_vouched_for(&mut self, cx: &mut Context<'_>, id: MemberId) {
+    pub(crate) fn silent_but_vouched_for(&mut self, cx: &mut Context<'_>, id: MemberId) {
         let silent = self.records.link(id).is_silent();
         let lately = cx.now - self.timing.link_test_cooldown();
         if silent
@@ -151,7 +151,7 @@ impl FailureDetector {
     }
 
     /// A member answered. If its link was bad, the link is measured again.
-    pub(super) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
+    pub(crate) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
         if self.records.state(id).is_bad() {
             self.measure_own_link(cx, id);
         }
@@ -202,7 +202,7 @@ impl FailureDetector {
     }
 
     /// All links are forgotten, and taken for good.
-    pub(super) fn assume_all_reachable(&mut self) {
+    pub(crate) fn assume_all_reachable(&mut self) {
         for id in self.records.select(MemberRecord::is_unreachable) {
             self.change_reach(id, |records| records.forget(id));
         }

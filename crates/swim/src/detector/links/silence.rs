@@ -17,9 +17,9 @@
 use headcount_state::sort::sort;
 use headcount_state::{MemberId, Standing, Time};
 
-use super::timing::RECHECKS_PER_PERIOD;
 use crate::detector::FailureDetector;
-use crate::detector::link_state::LinkState;
+use crate::detector::records::link_state::LinkState;
+use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 
@@ -58,7 +58,7 @@ impl FailureDetector {
     }
 
     /// Another member has an ack. That does not make an unreachable member reachable from here.
-    pub(in crate::detector) fn vouched(&mut self, id: MemberId) {
+    pub(crate) fn vouched(&mut self, id: MemberId) {
         if let Some(record) = self.records.known_mut(id) {
             record.state.vouched();
         }
@@ -84,7 +84,7 @@ impl FailureDetector {
     }
 
     /// Once per period.
-    pub(in crate::detector) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
+    pub(crate) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
         self.healing.rechecks = 0;
         // An isolated node shows all members as unreachable already, and `watch.rs` sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
@@ -150,7 +150,7 @@ impl FailureDetector {
     }
 
     /// Pings up to `count` silent members that are due by this time, the most overdue first.
-    pub(in crate::detector) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
+    pub(crate) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
         let silent = self.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
         let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
         sort(&mut silent);

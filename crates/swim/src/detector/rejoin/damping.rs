@@ -19,9 +19,9 @@ use std::collections::VecDeque;
 
 use headcount_state::{Serving, Time, Update, Version};
 
-use super::timing::Timing;
 use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
 use crate::detector::condition::OwnHistory;
+use crate::detector::timing::Timing;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 
@@ -89,13 +89,13 @@ impl Damping {
 
 impl FailureDetector {
     /// This node hears that it was declared failed. Many members may report one outage.
-    pub(super) fn count_verdict(&mut self, cx: &Context<'_>, verdict: &Update) {
+    pub(crate) fn count_verdict(&mut self, cx: &Context<'_>, verdict: &Update) {
         if self.damping.note_verdict(cx.now, verdict, &self.own, &self.timing) {
             self.count_outage(cx);
         }
     }
 
-    pub(super) fn count_outage(&mut self, cx: &Context<'_>) {
+    pub(crate) fn count_outage(&mut self, cx: &Context<'_>) {
         self.damping.count(cx.now);
         self.follow_damping(cx);
     }

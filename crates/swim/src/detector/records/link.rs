@@ -19,10 +19,10 @@ use headcount_heartbeat::{LinkCondition, LinkMeter, Phi, PhiSettings};
 use headcount_state::{MemberId, Time};
 
 use super::loss::LossScore;
-use super::observers::timing::{COMMON_LOSS, DATAGRAMS_LOST, Timing};
 use super::port::Port;
-use super::record::Records;
 use crate::config::{Config, OBSERVERS};
+use crate::detector::records::Records;
+use crate::detector::timing::{COMMON_LOSS, DATAGRAMS_LOST, Timing};
 
 /// Unanswered datagrams in a row before a refused port counts.
 const FAILED_DATAGRAMS: u8 = 2;
@@ -52,17 +52,17 @@ pub(crate) struct LinkRecord {
     /// When frames of the peer arrived.
     arrivals: Phi,
     meter: LinkMeter,
-    pub(super) loss: LossScore,
+    pub(crate) loss: LossScore,
     /// Since when all acks have been far faster than the mean.
     fast_since: Option<Time>,
     /// When the latest ping was sent that the peer answered. Other frames do not count, because a member
     /// that cannot receive still sends.
     pub(crate) acked: Option<Time>,
     /// When a datagram of the peer last arrived.
-    pub(super) datagram: Option<Time>,
+    pub(crate) datagram: Option<Time>,
     /// Whether the peer answers over streams alone, as last reported.
     datagrams_lost: bool,
-    pub(super) port: Port,
+    pub(crate) port: Port,
     /// Unanswered datagrams in a row, without an answer over a stream.
     failed: u8,
     /// Unanswered datagrams in a row, whatever streams say.
@@ -77,7 +77,7 @@ pub(crate) struct LinkRecord {
 
 impl LinkRecord {
     /// A link without any measurement.
-    pub(super) fn new(config: &Config) -> LinkRecord {
+    pub(crate) fn new(config: &Config) -> LinkRecord {
         // This node pings one of its subjects in each period, and each subject pings others.
         let expected = config.longest_period() * OBSERVERS as u32 / 2;
         let deviation_floor = config.longest_period();
@@ -102,12 +102,12 @@ impl LinkRecord {
     }
 
     /// A frame of the peer arrived. True if that reveals a new firewall.
-    pub(super) fn heard(&mut self, now: Time) -> bool {
+    pub(crate) fn heard(&mut self, now: Time) -> bool {
         self.arrivals.record(now);
         self.port.process_heard()
     }
 
-    pub(super) fn answered(&mut self, answer: Answer) {
+    pub(crate) fn answered(&mut self, answer: Answer) {
         self.acked = self.acked.max(Some(answer.sent));
         let ends_outage = std::mem::take(&mut self.failed) >= OUTAGE_DATAGRAMS;
         if answer.by_stream {
@@ -135,7 +135,7 @@ impl LinkRecord {
     /// Discards the measurements of a slow link once its acks have taken far less time for a detection time. An observer
     /// pings a member only every eight periods, so the mean would keep the timeouts long for minutes. A single fast ack
     /// is not enough, because it also occurs between repeated stalls.
-    pub(super) fn end_slow_phase(&mut self, now: Time, took: Duration, timing: &Timing) {
+    pub(crate) fn end_slow_phase(&mut self, now: Time, took: Duration, timing: &Timing) {
         let is_fast = self.meter.round_trip().mean() > Some(took * RECOVERED_FACTOR);
         self.fast_since = self.fast_since.or(Some(now)).filter(|_| is_fast);
         let has_lasted = self.fast_since.is_some_and(|at| now.since(at) >= timing.detection_time);
@@ -144,7 +144,7 @@ impl LinkRecord {
         }
     }
 
-    pub(super) fn unanswered(&mut self) {
+    pub(crate) fn unanswered(&mut self) {
         self.failed = self.failed.saturating_add(1);
         self.lost = self.lost.saturating_add(1);
         self.meter.unanswered();
@@ -154,7 +154,7 @@ impl LinkRecord {
 
     /// Whether to try a stream to a peer that has not answered over one yet. Each attempt doubles the
     /// wait.
-    pub(super) fn may_check_stream(&mut self, now: Time, period: Duration) -> bool {
+    pub(crate) fn may_check_stream(&mut self, now: Time, period: Duration) -> bool {
         if now < self.stream_check_at {
             return false;
         }
@@ -221,7 +221,7 @@ impl LinkRecord {
         self.failed == 0 && self.acked.is_some()
     }
 
-    pub(super) fn has_missed_ping(&self) -> bool {
+    pub(crate) fn has_missed_ping(&self) -> bool {
         self.failed > 0
     }
 
@@ -278,7 +278,7 @@ pub(crate) struct Answer {
 
 impl Answer {
     /// Adds the round trip of a datagram to a meter.
-    pub(super) fn count(self, meter: &mut LinkMeter) {
+    pub(crate) fn count(self, meter: &mut LinkMeter) {
         // A peer that stood still answers much later. That is not the latency of its link. But the
         // timeout must be able to grow, or every ping over a link that became slower counts as lost.
         let counts = self.took.min(self.timeout * 3 / 2);

@@ -9,17 +9,23 @@
 //! All evidence belongs to one process at one address. The record ends when either changes, and when the member is no
 //! longer live.
 
+pub(crate) mod investigation;
+pub(crate) mod link;
+pub(crate) mod link_state;
+mod loss;
+mod port;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headcount_heartbeat::{LinkCondition, LinkMeter};
 use headcount_state::{MemberId, Status, Time};
 
-use super::link::{Answer, LinkRecord};
-use super::link_state::LinkState;
-use super::observers::investigation::Investigation;
-use super::verification::Verification;
+use self::investigation::Investigation;
+use self::link::{Answer, LinkRecord};
+use self::link_state::LinkState;
 use crate::config::Config;
+use crate::detector::verification::Verification;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::timers::{Timer, Timers};
 
@@ -28,7 +34,7 @@ pub(crate) const HEARD_MAX: usize = 64;
 
 /// What this node is doing about a member.
 #[derive(Clone, Debug)]
-pub(super) enum Inquiry {
+pub(crate) enum Inquiry {
     /// It has missed a ping or knows of a suspicion, and asks other members.
     Asking(Investigation),
     /// It checks the verdict of another member.
@@ -37,56 +43,56 @@ pub(super) enum Inquiry {
 
 /// The last query of another member about this one.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LastQuery {
-    pub(super) at: Time,
-    pub(super) silent_since: Time,
+pub(crate) struct LastQuery {
+    pub(crate) at: Time,
+    pub(crate) silent_since: Time,
     /// It came from an observer of the member, which will reach a verdict.
-    pub(super) by_observer: bool,
+    pub(crate) by_observer: bool,
     /// When this node confirmed the silence.
-    pub(super) confirmed: Option<Time>,
+    pub(crate) confirmed: Option<Time>,
 }
 
 /// The evidence about one member.
 #[derive(Clone, Debug)]
-pub(super) struct MemberRecord {
+pub(crate) struct MemberRecord {
     /// Latency, loss, the last ack and the state of the port.
-    pub(super) link: LinkRecord,
+    pub(crate) link: LinkRecord,
     /// Whether the member is reachable over that link.
-    pub(super) state: LinkState,
-    pub(super) last_query: Option<LastQuery>,
+    pub(crate) state: LinkState,
+    pub(crate) last_query: Option<LastQuery>,
     /// When the last link test of the member began, here or elsewhere.
-    pub(super) tested: Option<Time>,
+    pub(crate) tested: Option<Time>,
     /// Until then this node would see the process end, because it keeps its will.
-    pub(super) will_until: Time,
+    pub(crate) will_until: Time,
     /// The inquiry, and when its next step is due.
     inquiry: Option<(Time, Box<Inquiry>)>,
 }
 
 impl MemberRecord {
     /// Whether the member gets no work from this node.
-    pub(super) fn is_unreachable(&self) -> bool {
+    pub(crate) fn is_unreachable(&self) -> bool {
         self.state.is_unreachable()
     }
 
-    pub(super) fn is_overdue(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
         self.state.is_overdue()
     }
 
     /// Whether the member has missed its last ping, and nobody has vouched for it since.
-    pub(super) fn is_missed(&self) -> bool {
+    pub(crate) fn is_missed(&self) -> bool {
         self.is_overdue() || (self.state.has_silence() && self.link.has_missed_ping())
     }
 
-    pub(super) fn has_inquiry(&self) -> bool {
+    pub(crate) fn has_inquiry(&self) -> bool {
         self.inquiry.is_some()
     }
 
-    pub(super) fn investigation(&self) -> Option<&Investigation> {
+    pub(crate) fn investigation(&self) -> Option<&Investigation> {
         let Inquiry::Asking(investigation) = &*self.inquiry.as_ref()?.1 else { return None };
         Some(investigation)
     }
 
-    pub(super) fn verification(&self) -> Option<&Verification> {
+    pub(crate) fn verification(&self) -> Option<&Verification> {
         let Inquiry::Verifying(verification) = &*self.inquiry.as_ref()?.1 else { return None };
         Some(verification)
     }
@@ -99,7 +105,7 @@ impl MemberRecord {
 
 /// The records, by member.
 #[derive(Clone, Debug)]
-pub(super) struct Records {
+pub(crate) struct Records {
     records: BTreeMap<MemberId, MemberRecord>,
     /// A record without any evidence.
     blank: MemberRecord,
@@ -112,7 +118,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    pub(super) fn new(config: &Config) -> Records {
+    pub(crate) fn new(config: &Config) -> Records {
         let blank = MemberRecord {
             link: LinkRecord::new(config),
             state: LinkState::new(),
@@ -126,53 +132,53 @@ impl Records {
     }
 
     /// The record of a member, or one without any evidence.
-    pub(super) fn get(&self, id: MemberId) -> &MemberRecord {
+    pub(crate) fn get(&self, id: MemberId) -> &MemberRecord {
         self.known(id).unwrap_or(&self.blank)
     }
 
-    pub(super) fn link(&self, id: MemberId) -> &LinkRecord {
+    pub(crate) fn link(&self, id: MemberId) -> &LinkRecord {
         &self.get(id).link
     }
 
-    pub(super) fn state(&self, id: MemberId) -> &LinkState {
+    pub(crate) fn state(&self, id: MemberId) -> &LinkState {
         &self.get(id).state
     }
 
-    pub(super) fn known(&self, id: MemberId) -> Option<&MemberRecord> {
+    pub(crate) fn known(&self, id: MemberId) -> Option<&MemberRecord> {
         self.records.get(&id)
     }
 
-    pub(super) fn known_mut(&mut self, id: MemberId) -> Option<&mut MemberRecord> {
+    pub(crate) fn known_mut(&mut self, id: MemberId) -> Option<&mut MemberRecord> {
         self.records.get_mut(&id)
     }
 
     /// The record of a member. Starts one if there is none.
-    pub(super) fn entry(&mut self, id: MemberId) -> &mut MemberRecord {
+    pub(crate) fn entry(&mut self, id: MemberId) -> &mut MemberRecord {
         self.records.entry(id).or_insert_with(|| self.blank.clone())
     }
 
     /// All records, in id order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (MemberId, &MemberRecord)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (MemberId, &MemberRecord)> {
         self.records.iter().map(|(id, record)| (*id, record))
     }
 
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (MemberId, &mut MemberRecord)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (MemberId, &mut MemberRecord)> {
         self.records.iter_mut().map(|(id, record)| (*id, record))
     }
 
     /// The members whose records match, in id order.
-    pub(super) fn select(&self, matches: impl Fn(&MemberRecord) -> bool) -> Vec<MemberId> {
+    pub(crate) fn select(&self, matches: impl Fn(&MemberRecord) -> bool) -> Vec<MemberId> {
         self.iter().filter(|(_, record)| matches(record)).map(|(id, _)| id).collect()
     }
 
     /// The member that answered a ping last, among those that `counts`.
-    pub(super) fn answered_last(&self, counts: impl Fn(MemberId) -> bool) -> Option<MemberId> {
+    pub(crate) fn answered_last(&self, counts: impl Fn(MemberId) -> bool) -> Option<MemberId> {
         let answered = self.iter().filter(|(id, it)| it.link.acked.is_some() && counts(*id));
         answered.max_by_key(|(_, record)| record.link.acked).map(|(id, _)| id)
     }
 
     /// Once per period: drops the surplus of members without an open case, those with the oldest acks first.
-    pub(super) fn trim(&mut self, now: Time) {
+    pub(crate) fn trim(&mut self, now: Time) {
         if self.records.len() > HEARD_MAX {
             let mut heard = self.select(|record| record.is_only_heard(now));
             heard.sort_by_cached_key(|id| self.link(*id).acked);
@@ -181,32 +187,32 @@ impl Records {
     }
 
     /// All links as if they were one.
-    pub(super) fn pooled(&self) -> LinkCondition {
+    pub(crate) fn pooled(&self) -> LinkCondition {
         self.pooled.condition()
     }
 
     /// The mean round trip over all links.
-    pub(super) fn mean_round_trip(&self) -> Duration {
+    pub(crate) fn mean_round_trip(&self) -> Duration {
         self.pooled.round_trip().mean().unwrap_or_default()
     }
 
-    pub(super) fn answered(&mut self, id: MemberId, answer: Answer) {
+    pub(crate) fn answered(&mut self, id: MemberId, answer: Answer) {
         self.entry(id).link.answered(answer);
         answer.count(&mut self.pooled);
     }
 
-    pub(super) fn unanswered(&mut self, id: MemberId) {
+    pub(crate) fn unanswered(&mut self, id: MemberId) {
         self.entry(id).link.unanswered();
         self.pooled.unanswered();
     }
 
     /// The number of members whose silence is overdue.
-    pub(super) fn overdue(&self) -> usize {
+    pub(crate) fn overdue(&self) -> usize {
         self.overdue
     }
 
     /// Applies a transition to the state of a link, and keeps the number of overdue members.
-    pub(super) fn change_state(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
+    pub(crate) fn change_state(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
         let state = &mut self.entry(id).state;
         let was_overdue = state.is_overdue();
         transition(state);
@@ -215,36 +221,36 @@ impl Records {
     }
 
     /// The member is unreachable until its next ack, and is due for a ping.
-    pub(super) fn await_ack(&mut self, now: Time, id: MemberId) {
+    pub(crate) fn await_ack(&mut self, now: Time, id: MemberId) {
         self.change_state(id, |state| state.await_ack(now));
     }
 
     /// Starts or continues an inquiry, in place of any other about the member.
-    pub(super) fn open(&mut self, id: MemberId, inquiry: Inquiry, due: Time) {
+    pub(crate) fn open(&mut self, id: MemberId, inquiry: Inquiry, due: Time) {
         self.close(id);
         self.verifying += usize::from(matches!(inquiry, Inquiry::Verifying(_)));
         self.entry(id).inquiry = Some((due, Box::new(inquiry)));
         self.due.insert((due, id));
     }
 
-    pub(super) fn close(&mut self, id: MemberId) -> Option<Inquiry> {
+    pub(crate) fn close(&mut self, id: MemberId) -> Option<Inquiry> {
         let (due, inquiry) = self.known_mut(id)?.inquiry.take()?;
         self.due.remove(&(due, id));
         self.verifying -= usize::from(matches!(*inquiry, Inquiry::Verifying(_)));
         Some(*inquiry)
     }
 
-    pub(super) fn inquiry_mut(&mut self, id: MemberId) -> Option<&mut Inquiry> {
+    pub(crate) fn inquiry_mut(&mut self, id: MemberId) -> Option<&mut Inquiry> {
         Some(&mut self.known_mut(id)?.inquiry.as_mut()?.1)
     }
 
     /// The members with an inquiry, and their records.
-    pub(super) fn inquiries(&self) -> impl Iterator<Item = (MemberId, &MemberRecord)> {
+    pub(crate) fn inquiries(&self) -> impl Iterator<Item = (MemberId, &MemberRecord)> {
         self.due.iter().map(|(_, id)| (*id, self.get(*id)))
     }
 
     /// Postpones the next step of each inquiry to `until`. See also [`Verification::try_postpone`].
-    pub(super) fn postpone_inquiries(&mut self, until: Time) {
+    pub(crate) fn postpone_inquiries(&mut self, until: Time) {
         let early = self.due.iter().take_while(|(due, _)| *due < until).map(|(_, id)| *id);
         for id in early.collect::<Vec<MemberId>>() {
             if let Some(Inquiry::Verifying(open)) = self.inquiry_mut(id)
@@ -259,7 +265,7 @@ impl Records {
     }
 
     /// Takes out one inquiry whose next step is due.
-    pub(super) fn pop_due(&mut self, now: Time) -> Option<(MemberId, Inquiry)> {
+    pub(crate) fn pop_due(&mut self, now: Time) -> Option<(MemberId, Inquiry)> {
         let (_, id) = self.due.first().copied().filter(|(due, _)| *due <= now)?;
         Some((id, self.close(id)?))
     }

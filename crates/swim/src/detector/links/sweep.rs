@@ -10,7 +10,7 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 
 use crate::detector::FailureDetector;
-use crate::detector::record::Records;
+use crate::detector::records::Records;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 
@@ -87,7 +87,7 @@ impl Sweep {
 
 impl FailureDetector {
     /// Once per period.
-    pub(super) fn sweep_links(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn sweep_links(&mut self, cx: &mut Context<'_>) {
         self.sweep.count_members(cx.now, cx.table.live_len());
 
         let has_bad_link = || self.records.iter().any(|(_, record)| record.state.is_bad());
@@ -114,7 +114,7 @@ impl FailureDetector {
     }
 
     /// Whether sweeps and the rules of `neighbor.rs` must wait: this node is congested, or a partition has just healed.
-    pub(super) fn spares_network(&self, cx: &Context<'_>) -> bool {
+    pub(crate) fn spares_network(&self, cx: &Context<'_>) -> bool {
         cx.has_congestion() || self.sweep.follows_merge(cx.now, self.timing.period)
     }
 }

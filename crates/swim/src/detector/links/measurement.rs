@@ -25,11 +25,11 @@ use headcount_state::sort::sorted_distinct;
 use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
-use super::link_test::send_repeated;
-use super::query::{QuerySender, opinion};
-use super::timing::OWN_LOSS_MAX;
 use crate::detector::FailureDetector;
-use crate::detector::link_state::{LinkFault, LinkState};
+use crate::detector::observers::link_test::send_repeated;
+use crate::detector::observers::query::{QuerySender, opinion};
+use crate::detector::records::link_state::{LinkFault, LinkState};
+use crate::detector::timing::OWN_LOSS_MAX;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
@@ -39,7 +39,7 @@ use crate::timers::{Timer, Timers};
 const MEASUREMENTS_MAX: usize = 32;
 
 /// Pings that measure a link.
-pub(super) const PINGS: u32 = 10;
+pub(crate) const PINGS: u32 = 10;
 
 /// A measurement with at most this many acks shows [`LinkFault::HeavyLoss`].
 const HEAVY_LOSS_ACKS_MAX: u32 = 3;
@@ -168,7 +168,7 @@ pub(crate) struct Measurements {
 }
 
 impl Measurements {
-    pub(super) fn is_open(&self, subject: MemberId) -> bool {
+    pub(crate) fn is_open(&self, subject: MemberId) -> bool {
         self.open.contains_key(&subject)
     }
 
@@ -335,7 +335,7 @@ impl FailureDetector {
 
     /// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links
     /// would keep the queue full.
-    pub(in crate::detector) fn is_behind_full_queue(&self, cx: &Context<'_>, id: MemberId) -> bool {
+    pub(crate) fn is_behind_full_queue(&self, cx: &Context<'_>, id: MemberId) -> bool {
         cx.is_congested(id) && self.own.loss_to_others(id) >= OWN_LOSS_MAX
     }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Reason, Status, Time, Update};
 
-use super::timing::OWN_LOSS_MAX;
+use crate::detector::timing::OWN_LOSS_MAX;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::Context;
@@ -79,7 +79,7 @@ impl Backoff {
     }
 
     /// A ping that measures this node's own link was answered, or was not.
-    pub(super) fn record(&mut self, now: Time, is_acked: bool) {
+    pub(crate) fn record(&mut self, now: Time, is_acked: bool) {
         self.outcomes.truncate(PINGS - 1);
         self.outcomes.push_front(is_acked);
         let lost = self.outcomes.iter().filter(|is_acked| !**is_acked).count();

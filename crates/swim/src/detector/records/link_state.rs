@@ -35,14 +35,14 @@
 
 use headcount_state::Time;
 
-use super::observers::timing::Timing;
+use crate::detector::timing::Timing;
 
 /// Periods in which a silent member must have been due for another ping before it is unreachable.
 const RECHECKS_BEFORE_UNREACHABLE: u8 = 3;
 
 /// What this node has concluded about its link to one member.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LinkState {
+pub(crate) struct LinkState {
     silence: Option<Silence>,
     quality: Quality,
     /// When the latest measurement began. The pause before the next one counts from then.
@@ -82,7 +82,7 @@ enum Quality {
 
 /// How a link has failed its measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LinkFault {
+pub(crate) enum LinkFault {
     /// No ack arrived.
     Cut,
     /// At most three acks arrived, so five acks in the next measurement may be luck.
@@ -92,13 +92,13 @@ pub(super) enum LinkFault {
 }
 
 impl LinkState {
-    pub(super) fn new() -> LinkState {
+    pub(crate) fn new() -> LinkState {
         let quality = Quality::Usable { was_cut: false };
         LinkState { silence: None, quality, measured: None, has_failed_measurement: false }
     }
 
     /// Whether the member gets no work from this node.
-    pub(super) fn is_unreachable(&self) -> bool {
+    pub(crate) fn is_unreachable(&self) -> bool {
         self.is_overdue() || self.is_bad()
     }
 }
@@ -106,13 +106,13 @@ impl LinkState {
 /// The silence. Transitions to and from `Overdue` must run in `Records::change_state`, which counts such members.
 impl LinkState {
     /// A silence begins, unless one is running.
-    pub(super) fn pinged(&mut self, now: Time, next_ping: Time) {
+    pub(crate) fn pinged(&mut self, now: Time, next_ping: Time) {
         let stage = Stage::Waiting;
         self.silence.get_or_insert(Silence { stage, since: now, next_ping, periods_due: 0 });
     }
 
     /// A sweep takes over the running silence.
-    pub(super) fn swept(&mut self) {
+    pub(crate) fn swept(&mut self) {
         if let Some(silence) = &mut self.silence
             && silence.stage == Stage::Waiting
         {
@@ -121,17 +121,17 @@ impl LinkState {
     }
 
     /// Another member has an ack.
-    pub(super) fn vouched(&mut self) {
+    pub(crate) fn vouched(&mut self) {
         self.silence.take_if(|silence| silence.stage == Stage::Waiting);
     }
 
     /// The member itself has answered.
-    pub(super) fn acked(&mut self) {
+    pub(crate) fn acked(&mut self) {
         self.silence = None;
     }
 
     /// Once per period. True if it is time for [`LinkState::become_overdue`].
-    pub(super) fn count_period(&mut self, now: Time, timing: &Timing) -> bool {
+    pub(crate) fn count_period(&mut self, now: Time, timing: &Timing) -> bool {
         let running = self.silence.as_mut().filter(|silence| silence.stage != Stage::Overdue);
         let Some(silence) = running else { return false };
         let silent_for = now.since(silence.since);
@@ -140,53 +140,53 @@ impl LinkState {
         silence.periods_due > RECHECKS_BEFORE_UNREACHABLE && silent_for >= timing.unreachable()
     }
 
-    pub(super) fn become_overdue(&mut self) {
+    pub(crate) fn become_overdue(&mut self) {
         if let Some(silence) = &mut self.silence {
             silence.stage = Stage::Overdue;
         }
     }
 
     /// The member is unreachable until its next ack, and is due for a ping.
-    pub(super) fn await_ack(&mut self, now: Time) {
+    pub(crate) fn await_ack(&mut self, now: Time) {
         let stage = Stage::Overdue;
         self.silence = Some(Silence { stage, since: now, next_ping: now, periods_due: 0 });
     }
 
-    pub(super) fn schedule_ping(&mut self, at: Time) {
+    pub(crate) fn schedule_ping(&mut self, at: Time) {
         if let Some(silence) = &mut self.silence {
             silence.next_ping = at;
         }
     }
 
-    pub(super) fn next_ping(&self) -> Option<Time> {
+    pub(crate) fn next_ping(&self) -> Option<Time> {
         self.silence.map(|silence| silence.next_ping)
     }
 
-    pub(super) fn silent_since(&self) -> Option<Time> {
+    pub(crate) fn silent_since(&self) -> Option<Time> {
         self.silence.map(|silence| silence.since)
     }
 
-    pub(super) fn has_silence(&self) -> bool {
+    pub(crate) fn has_silence(&self) -> bool {
         self.silence.is_some()
     }
 
-    pub(super) fn is_swept(&self) -> bool {
+    pub(crate) fn is_swept(&self) -> bool {
         self.silence.is_some_and(|silence| silence.stage == Stage::Swept)
     }
 
-    pub(super) fn is_overdue(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
         self.silence.is_some_and(|silence| silence.stage == Stage::Overdue)
     }
 }
 
 /// The quality.
 impl LinkState {
-    pub(super) fn measurement_began(&mut self, now: Time) {
+    pub(crate) fn measurement_began(&mut self, now: Time) {
         self.measured = Some(now);
     }
 
     /// The running measurement shows a usable link, whatever becomes of its other pings.
-    pub(super) fn enough_acks(&mut self) {
+    pub(crate) fn enough_acks(&mut self) {
         if self.is_bad() {
             self.quality = Quality::Usable { was_cut: self.is_cut() };
         }
@@ -194,7 +194,7 @@ impl LinkState {
 
     /// A measurement has ended with at least five acks. It `has_healed` if no ping was lost after the first ack, and
     /// `needs_proof` if the acks may be luck.
-    pub(super) fn measurement_passed(&mut self, has_healed: bool, needs_proof: bool) {
+    pub(crate) fn measurement_passed(&mut self, has_healed: bool, needs_proof: bool) {
         self.has_failed_measurement = false;
 
         // A cut that has healed may soon return, so the next measurement needs no pause.
@@ -215,7 +215,7 @@ impl LinkState {
     }
 
     /// A measurement has ended with fewer than five acks.
-    pub(super) fn measurement_failed(&mut self, now: Time, found: LinkFault, is_to_blame: bool) {
+    pub(crate) fn measurement_failed(&mut self, now: Time, found: LinkFault, is_to_blame: bool) {
         use LinkFault::{Cut, Loss};
 
         self.has_failed_measurement = true;
@@ -229,28 +229,28 @@ impl LinkState {
         };
     }
 
-    pub(super) fn bad_since(&self) -> Option<Time> {
+    pub(crate) fn bad_since(&self) -> Option<Time> {
         let Quality::Bad { since, .. } = self.quality else { return None };
         Some(since)
     }
 
-    pub(super) fn is_bad(&self) -> bool {
+    pub(crate) fn is_bad(&self) -> bool {
         matches!(self.quality, Quality::Bad { .. })
     }
 
-    pub(super) fn is_cut(&self) -> bool {
+    pub(crate) fn is_cut(&self) -> bool {
         matches!(self.quality, Quality::Bad { fault: LinkFault::Cut, .. })
     }
 
-    pub(super) fn has_heavy_loss(&self) -> bool {
+    pub(crate) fn has_heavy_loss(&self) -> bool {
         matches!(self.quality, Quality::Bad { fault: LinkFault::HeavyLoss, .. })
     }
 
-    pub(super) fn measured(&self) -> Option<Time> {
+    pub(crate) fn measured(&self) -> Option<Time> {
         self.measured
     }
 
-    pub(super) fn has_failed_measurement(&self) -> bool {
+    pub(crate) fn has_failed_measurement(&self) -> bool {
         self.has_failed_measurement
     }
 }

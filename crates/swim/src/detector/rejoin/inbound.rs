@@ -12,7 +12,7 @@ use headcount_state::{Reason, Status, Time, Update};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
 
-use super::timing::Timing;
+use crate::detector::timing::Timing;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 use crate::shared::outbox::Outgoing;
@@ -83,14 +83,14 @@ impl Inbound {
 
 impl FailureDetector {
     /// Once per period: asks for pings if none came although this node hears others.
-    pub(super) fn check_inbound(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn check_inbound(&mut self, cx: &mut Context<'_>) {
         if self.inbound.count_period(cx.now, cx.last_heard, &self.timing) {
             self.ask_for_pings(cx, ASKED_AT_ONCE);
         }
     }
 
     /// This node is accused. Returns true if the accusation is right because nobody reaches it.
-    pub(super) fn accepts_accusation(&mut self, update: &Update) -> bool {
+    pub(crate) fn accepts_accusation(&mut self, update: &Update) -> bool {
         if !self.inbound.unreached {
             if !self.inbound.misses_pings() {
                 return false;
@@ -107,7 +107,7 @@ impl FailureDetector {
 
     /// Asks random members to ping this node: first those that it heard lately. Others may be cut off from it, and
     /// their silence would say nothing about its address.
-    pub(super) fn ask_for_pings(&self, cx: &mut Context<'_>, members: usize) {
+    pub(crate) fn ask_for_pings(&self, cx: &mut Context<'_>, members: usize) {
         let mut asked = Vec::new();
         cx.peers.sample(cx.rng, usize::MAX, &[], &mut asked);
         let lately = cx.now - self.timing.suppression();

@@ -64,6 +64,11 @@ impl FailureDetector {
         self.records.changed_datagrams(lately)
     }
 
+    /// Once per period.
+    pub(crate) fn expire_loss_scores(&mut self, cx: &Context<'_>) {
+        self.records.expire_loss_scores(cx.now, cx.config);
+    }
+
     /// The sender of this hello joins through this node, or this node through it. It may crash before
     /// its stream port is checked.
     pub(crate) fn joined_with(&mut self, cx: &Context<'_>, hello: &Hello) {
@@ -75,6 +80,11 @@ impl FailureDetector {
 
     pub(crate) fn advance_clock(&mut self, now: Time, by: Duration) {
         self.watch.clock.advance(now, by);
+    }
+
+    /// A ping of another part of the engine has had its time.
+    pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
+        self.base().expect_answer(cx, id);
     }
 
     /// A ping has reached this process.

@@ -158,7 +158,7 @@ impl Cluster {
 
     /// The scheduled ping to the subject.
     fn ping_subject(&mut self) {
-        self.detect(|detector, cx| detector.ping_subject(cx, id(SUBJECT), Purpose::Watch));
+        self.detect(|detector, cx| detector.base().ping_subject(cx, id(SUBJECT), Purpose::Watch));
     }
 
     fn verdicts(&self) -> Vec<(Status, Option<Reason>)> {

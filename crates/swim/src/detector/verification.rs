@@ -16,94 +16,16 @@
 //! may still send. Any frame on a stream counts, because a stream needs both directions. A node never sends a
 //! verification to itself: after a restart at the same address it would go round forever.
 
-use std::time::Duration;
-
-use headcount_state::{MemberId, Reason, Record, Status, Time, Trust, Update};
+use headcount_state::{MemberId, Record, Status, Time, Trust, Update};
 
 use super::records::Inquiry;
+use super::records::verification::{Length, PINGS, Verification};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 use crate::shared::pings::{Purpose, Via};
 
-/// The most pings of a verification, one a period.
-const PINGS: u32 = 3;
-
-/// Pings if there was time to refute the claim, one after the other.
-const BRIEF_PINGS: u32 = 2;
-
-/// Pings if the link is said to be bad: some of them get through.
-const LINK_PINGS: u32 = 10;
-
 /// Relays that are asked after the first ping was lost.
 const RELAYS: usize = 2;
-
-/// How long a verification takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Length {
-    Full,
-    /// There was time to refute the claim.
-    Brief,
-    /// Nothing disputes the claim. The verification becomes a full one if any member refutes an accusation.
-    BriefUnlessDisputed,
-}
-
-/// The verification of one claim.
-#[derive(Clone, Debug)]
-pub(crate) struct Verification {
-    pub(super) claim: Update,
-    pings: u32,
-    /// Acks of the member. Only they count: a member that cannot receive still sends.
-    acks: u32,
-    length: Length,
-    /// A stall of this node has postponed the verdict.
-    is_postponed: bool,
-}
-
-impl Verification {
-    pub(super) fn is_for(&self, reason: Reason) -> bool {
-        self.claim.evidence.is_some_and(|evidence| evidence.reason == reason)
-    }
-
-    /// A stall postpones only the verdict, and only once, or a node that keeps stalling would accept no death.
-    pub(crate) fn try_postpone(&mut self) -> bool {
-        self.pings >= self.pings_max() && !std::mem::replace(&mut self.is_postponed, true)
-    }
-
-    fn pings_max(&self) -> u32 {
-        match (self.is_for(Reason::Link), self.length) {
-            (true, _) => LINK_PINGS,
-            (false, Length::Brief | Length::BriefUnlessDisputed) => BRIEF_PINGS,
-            (false, Length::Full) => PINGS,
-        }
-    }
-
-    /// Whether the acks contradict the claim.
-    fn is_alive(&self) -> bool {
-        let wanted = if self.is_for(Reason::Link) { LINK_PINGS / 2 } else { 1 };
-        self.acks >= wanted
-    }
-
-    /// Counts the next ping, and returns how long it gets. `None` if it is time to judge. The second ping follows the
-    /// first after `answer_time`.
-    fn next_ping(
-        &mut self,
-        period: Duration,
-        answer_time: Duration,
-        refuses: bool,
-    ) -> Option<Duration> {
-        // A member that neither answers nor accepts streams is dead. Unless others say the same,
-        // relays are asked first.
-        let enough = if self.is_for(Reason::Refused) { 1 } else { 2 };
-        let is_dead = self.pings >= enough && refuses && !self.is_alive();
-        if self.pings >= self.pings_max() || is_dead {
-            return None;
-        }
-        self.pings += 1;
-        self.is_postponed = false;
-        let interval = if self.is_for(Reason::Link) { period / 2 } else { period };
-        Some(if self.pings == 1 || self.length != Length::Full { answer_time } else { interval })
-    }
-}
 
 impl FailureDetector {
     /// Whether a claim that a live member is dead is accepted at once.
@@ -148,8 +70,7 @@ impl FailureDetector {
             return;
         }
         let length = self.verification_length(cx, update).unwrap_or(Length::Full);
-        let open =
-            Verification { claim: update.clone(), pings: 0, acks: 0, length, is_postponed: false };
+        let open = Verification::new(update.clone(), length);
         self.records.open(subject, Inquiry::Verifying(open), cx.now);
         cx.stats.verifications += 1;
         if cx.table.get(subject).is_some_and(|record| record.claim.status() == Status::Alive) {
@@ -157,10 +78,10 @@ impl FailureDetector {
         }
     }
 
-    /// The member has answered a ping, or has sent any frame over a stream. A stream says nothing about lost datagrams.
+    /// The member has answered a ping, or has sent any frame over a stream.
     pub(crate) fn count_verifying_ack(&mut self, subject: MemberId, via: Via) {
         if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(subject) {
-            open.acks += u32::from(via != Via::Stream || !open.is_for(Reason::Link));
+            open.count_ack(via);
         }
     }
 
@@ -168,7 +89,7 @@ impl FailureDetector {
     pub(super) fn restart_verifications(&mut self) {
         for id in self.records.select(|record| record.verification().is_some()) {
             if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(id) {
-                (open.pings, open.acks, open.length) = (0, 0, Length::Full);
+                open.restart();
             }
         }
     }
@@ -203,7 +124,7 @@ impl FailureDetector {
         let answer_time = if observers { self.timing.floor() } else { period };
         let refuses = self.records.link(subject).refuses();
         if let Some(wait) = open.next_ping(period, answer_time, refuses) {
-            let relays = open.pings > 1 && !open.is_for(Reason::Link);
+            let relays = open.uses_relays();
             self.ping_to_verify(cx, subject, relays);
             if observers && !relays {
                 self.ping_by_stream(cx, subject, Purpose::Evidence);
@@ -224,31 +145,11 @@ impl FailureDetector {
         let period = cx.config.period;
         let ping = cx.prepare_ping(subject, Purpose::Verify, period, period * PINGS);
         let Some(ping) = ping else { return };
-        self.expect_answer(cx, subject);
+        self.base().expect_answer(cx, subject);
         if let Some(nonce) = cx.send_ping(ping, Vec::new())
             && relays
         {
             self.ask_relays(cx, nonce, ping.target(), RELAYS, false);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::shared::fixture::claim;
-
-    #[test]
-    fn a_verification_takes_three_periods_unless_it_is_brief_or_the_port_refuses() {
-        let waits_ms = |length, refuses| {
-            let claim = Update::claim(claim(1, Status::Failed));
-            let mut open = Verification { claim, pings: 0, acks: 0, length, is_postponed: false };
-            let (period, answer_time) = (Duration::from_secs(1), Duration::from_millis(200));
-            let waits = std::iter::from_fn(|| open.next_ping(period, answer_time, refuses));
-            waits.map(|wait| wait.as_millis()).collect::<Vec<_>>()
-        };
-        assert_eq!(waits_ms(Length::Full, false), [200, 1_000, 1_000]);
-        assert_eq!(waits_ms(Length::Full, true), [200, 1_000]);
-        assert_eq!(waits_ms(Length::Brief, false), [200, 200]);
     }
 }

@@ -26,8 +26,7 @@ use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
 use crate::detector::FailureDetector;
-use crate::detector::observers::link_test::send_repeated;
-use crate::detector::observers::query::{QuerySender, opinion};
+use crate::detector::query_sender::{QuerySender, opinion, send_repeated};
 use crate::detector::records::link_state::{LinkFault, LinkState};
 use crate::detector::timing::OWN_LOSS_MAX;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
@@ -211,7 +210,7 @@ fn finding(acks: u32, own_loss: f64) -> Finding {
 
 impl FailureDetector {
     /// Measures this node's link to a member, for itself or for the sender of a query.
-    pub(crate) fn measure(
+    pub(in crate::detector) fn measure(
         &mut self,
         cx: &mut Context<'_>,
         subject: MemberId,
@@ -270,7 +269,7 @@ impl FailureDetector {
         let live = cx.table.live_life(subject);
         let Some(measurement) = self.measurements.open.get_mut(&subject) else { return };
         match measurement.advance(cx.now, live, cx.config.period, self.timing.detection_time) {
-            Step::Ping => self.ping_subject(cx, subject, Purpose::LinkTest),
+            Step::Ping => self.base().ping_subject(cx, subject, Purpose::LinkTest),
             Step::Wait => {}
             Step::Finish { acks } => {
                 if let Some(measurement) = self.measurements.open.remove(&subject) {

@@ -49,21 +49,6 @@ pub(crate) struct Healing {
 }
 
 impl FailureDetector {
-    /// A member is pinged. From here on, the wait for its answer is bounded.
-    pub(crate) fn expect_answer(&mut self, cx: &Context<'_>, id: MemberId) {
-        if cx.has_observers() && cx.table.is_peer(id) {
-            let next_ping = cx.now + self.timing.detection_time;
-            self.records.entry(id).state.pinged(cx.now, next_ping);
-        }
-    }
-
-    /// Another member has an ack. That does not make an unreachable member reachable from here.
-    pub(crate) fn vouched(&mut self, id: MemberId) {
-        if let Some(record) = self.records.known_mut(id) {
-            record.state.vouched();
-        }
-    }
-
     /// The member itself has answered a ping, whatever its purpose.
     pub(crate) fn member_answered(&mut self, cx: &mut Context<'_>, id: MemberId) {
         self.own.record_ack(cx.now, &self.timing);
@@ -176,12 +161,12 @@ impl FailureDetector {
 
             if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
                 for _ in 0..DECIDING_RECHECKS {
-                    self.ping_subject(cx, id, Purpose::DecidingRecheck);
+                    self.base().ping_subject(cx, id, Purpose::DecidingRecheck);
                 }
             } else if !is_overdue && !is_left_to_others && cx.table.is_member() {
-                self.ping_also(cx, vec![id]);
+                self.base().ping_also(cx, vec![id]);
             } else if !cx.pings.awaits(id) {
-                self.ping_subject(cx, id, Purpose::Recheck);
+                self.base().ping_subject(cx, id, Purpose::Recheck);
             }
         }
     }
@@ -211,7 +196,7 @@ impl FailureDetector {
 
         let due = unconfirmed.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);
         for id in due.collect::<Vec<MemberId>>() {
-            self.ping_subject(cx, id, Purpose::Recheck);
+            self.base().ping_subject(cx, id, Purpose::Recheck);
         }
     }
 }
@@ -226,11 +211,11 @@ mod tests {
     fn follow(seconds: std::ops::Range<u64>, vouch_at: Option<u64>) -> (Vec<u64>, Option<u64>) {
         let mut shared = shared_state(3);
         let mut detector = FailureDetector::new(&shared.config, START);
-        detector.expect_answer(&shared.at(START), id(1));
+        detector.base().expect_answer(&shared.at(START), id(1));
         let (mut pinged, mut unreachable) = (Vec::new(), None);
         for second in seconds {
             if vouch_at == Some(second) {
-                detector.vouched(id(1));
+                detector.records.vouched(id(1));
             }
             shared.pings.clear();
             detector.follow_silences(&mut shared.at(after(second * 1_000)), second as i64);

@@ -107,7 +107,7 @@ impl FailureDetector {
                 continue;
             }
             if !self.records.state(id).has_silence() {
-                self.ping_subject(cx, id, Purpose::Recheck);
+                self.base().ping_subject(cx, id, Purpose::Recheck);
             }
             self.records.entry(id).state.swept();
         }

@@ -40,7 +40,7 @@ impl FailureDetector {
     /// The stream of a will has ended in order. An ack ends the port probe. A lost ping opens no investigation: a proxy
     /// ends many streams at once, and on a lossy network each further investigation is a chance to be wrong.
     pub(crate) fn will_ended(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        self.ping_subject(cx, id, Purpose::Evidence);
+        self.base().ping_subject(cx, id, Purpose::Evidence);
     }
 
     /// Both ports have refused since. Returns the claim of the failure, unless this node's condition is not normal.

@@ -18,50 +18,20 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::{DelayMap, Life, MemberId, Status, Time};
-use headcount_wire::{Body, Finding, Target};
+use headcount_wire::{Finding, Target};
 
 use crate::detector::FailureDetector;
+use crate::detector::query_sender::{QuerySender, opinion};
 use crate::detector::records::LastQuery;
 use crate::detector::timing::REACH;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
-use crate::shared::outbox::{Outgoing, Tunnel};
 use crate::shared::pings::Purpose;
 use crate::stats::Stats;
 use crate::timers::{Timer, Timers};
 
 /// The most subjects about which this node finds out at once.
 pub(crate) const QUERIES_MAX: usize = 256;
-
-/// The most members that get one answer.
-const ASKERS_MAX: usize = 16;
-
-/// A member that asked about a subject.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct QuerySender {
-    pub(crate) id: MemberId,
-    address: SocketAddr,
-    nonce: u32,
-    /// Acks to pings sent before this time do not count for it.
-    since: Time,
-    /// The answer may carry gossip: the query came from the recorded address, or that address is verified.
-    pub(crate) may_gossip: bool,
-    by_tunnel: bool,
-}
-
-impl QuerySender {
-    /// Joins the members that wait for the same answer.
-    pub(crate) fn join(mut self, waiting: &mut Vec<QuerySender>, stats: &mut Stats) {
-        // A query can arrive both ways, in either order.
-        self.by_tunnel |= waiting.iter().any(|known| known.id == self.id && known.by_tunnel);
-        waiting.retain(|known| known.id != self.id);
-        if waiting.len() < ASKERS_MAX {
-            waiting.push(self);
-        } else {
-            stats.queries_dropped += 1;
-        }
-    }
-}
 
 #[derive(Clone, Debug)]
 struct OpenQuery {
@@ -210,10 +180,10 @@ impl FailureDetector {
         let query = OpenQuery { life, senders: vec![sender], second_ping_until };
         self.queries.open(id, query, due, cx.stats);
         if refused {
-            self.ping_with_short_timeout(cx, id, Purpose::Query);
+            self.base().ping_with_short_timeout(cx, id, Purpose::Query);
             self.try_port(cx, id, Purpose::Query);
         } else {
-            self.ping_subject(cx, id, Purpose::Query);
+            self.base().ping_subject(cx, id, Purpose::Query);
         }
     }
 
@@ -229,7 +199,7 @@ impl FailureDetector {
     pub(crate) fn queries_due(&mut self, cx: &mut Context<'_>) {
         while let Some((id, mut query)) = self.queries.open.pop_due(cx.now) {
             if let Some(due) = query.second_ping_until.take() {
-                self.ping_with_short_timeout(cx, id, Purpose::Query);
+                self.base().ping_with_short_timeout(cx, id, Purpose::Query);
                 self.queries.open(id, query, due, cx.stats);
                 continue;
             }
@@ -257,7 +227,7 @@ impl FailureDetector {
     }
 }
 
-pub(crate) fn answer(
+fn answer(
     cx: &mut Context<'_>,
     to: &QuerySender,
     finding: Finding,
@@ -265,16 +235,4 @@ pub(crate) fn answer(
     refused: bool,
 ) {
     cx.send(opinion(to, finding, last_ack_age, refused));
-}
-
-pub(crate) fn opinion(
-    to: &QuerySender,
-    finding: Finding,
-    last_ack_age: Duration,
-    refused: bool,
-) -> Outgoing {
-    let body = Body::Opinion { nonce: to.nonce, finding, word: last_ack_age, refused };
-    let tunnel = if to.by_tunnel { Tunnel::Always } else { Tunnel::IfNeeded };
-    let opinion = Outgoing::new(to.address, Some(to.id), body).with_tunnel(tunnel);
-    opinion.without_gossip_if(!to.may_gossip)
 }

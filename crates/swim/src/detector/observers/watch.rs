@@ -99,7 +99,7 @@ impl FailureDetector {
 
         if cx.table.is_member() {
             if let Some(subject) = self.watch.subject(period) {
-                self.ping_subject(cx, subject, Purpose::Watch);
+                self.base().ping_subject(cx, subject, Purpose::Watch);
             }
             self.check_streams(cx);
             self.search(cx);
@@ -111,41 +111,6 @@ impl FailureDetector {
         let due = self.watch.clock.when(cx.now, period + 1, next);
         self.watch.next_period = Some(period + 1);
         cx.timers.set(Timer::Period, Some(due));
-    }
-
-    /// Pings a member with the timeout of its link.
-    pub(crate) fn ping_subject(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
-        let timeout = match purpose {
-            // These measure this node's own links, whatever the port says.
-            Purpose::Backoff | Purpose::ContactProbe => self.answer_time(cx, id),
-            _ if self.records.link(id).refuses() => self.short_answer_time(id),
-            _ => self.answer_time(cx, id),
-        };
-        self.ping_within(cx, id, purpose, timeout);
-    }
-
-    /// Pings a member whose port refuses streams, by this node or by another.
-    pub(crate) fn ping_with_short_timeout(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: MemberId,
-        purpose: Purpose,
-    ) {
-        let timeout = self.short_answer_time(id);
-        self.ping_within(cx, id, purpose, timeout);
-    }
-
-    fn ping_within(
-        &mut self,
-        cx: &mut Context<'_>,
-        id: MemberId,
-        purpose: Purpose,
-        timeout: Duration,
-    ) {
-        // A late ack still counts: the member may have stalled, or the timeout must adapt to a slower link.
-        let sent = cx.ping(id, purpose, timeout, self.timing.detection_time);
-        cx.stats.probes += u64::from(sent);
-        self.expect_answer(cx, id);
     }
 
     pub(crate) fn ping_by_stream(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
@@ -172,10 +137,7 @@ impl FailureDetector {
 
     /// How long an ack of `id` may take.
     pub(crate) fn answer_time(&self, cx: &Context<'_>, id: MemberId) -> Duration {
-        match cx.needs_stream(id) {
-            true => self.records.link(id).longest_timeout(&self.timing),
-            false => self.records.link(id).timeout(&self.timing),
-        }
+        self.records.answer_time(cx, &self.timing, id)
     }
 
     /// The same, but at most what this node's links usually need. A verdict takes several rounds of questions, which
@@ -251,16 +213,7 @@ impl FailureDetector {
         members.retain(is_new);
         let ring = cx.table.live_after(cx.table.own_id());
         members.extend(ring.filter(is_new).take(if is_wide { WIDE_SEARCH } else { OBSERVERS }));
-        self.ping_also(cx, members);
-    }
-
-    /// Pings members besides the subject of the period, unless an answer is awaited already.
-    pub(crate) fn ping_also(&mut self, cx: &mut Context<'_>, members: Vec<MemberId>) {
-        for id in members {
-            if !self.records.get(id).has_inquiry() && !cx.pings.awaits(id) {
-                self.ping_subject(cx, id, Purpose::Watch);
-            }
-        }
+        self.base().ping_also(cx, members);
     }
 
     /// Whether a live member may be dead, as far as this node knows.
@@ -288,7 +241,7 @@ impl FailureDetector {
         let last = last.or_else(|| cx.peers.next_probe(cx.rng));
         for id in last.into_iter().chain(cx.peers.next_probe(cx.rng)) {
             if !cx.pings.awaits(id) {
-                self.ping_subject(cx, id, Purpose::ContactProbe);
+                self.base().ping_subject(cx, id, Purpose::ContactProbe);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The state of the investigation of a silent member. `lost_ping.rs` takes it from stage to stage.
+//! The state of the investigation of a silent member. `../observers/lost_ping.rs` takes it from stage to stage.
 
 use std::time::Duration;
 

@@ -4,8 +4,6 @@
 //! pings. With 2 % packet loss in each direction, it reaches the limit less than once in ten million pings.
 
 use crate::config::OBSERVERS;
-use crate::detector::FailureDetector;
-use crate::shared::context::Context;
 
 /// What a lost ping adds to the score. An ack subtracts 1.
 const LOSS_WEIGHT: u8 = 4;
@@ -20,7 +18,7 @@ const LOSSY_SCORE: u8 = 24;
 const HEALED_ACKS: u8 = 12;
 
 /// A score ends after this many periods without an ack. An observer pings a member six times in that time.
-const EXPIRY_PERIODS: u32 = 6 * OBSERVERS as u32;
+pub(super) const EXPIRY_PERIODS: u32 = 6 * OBSERVERS as u32;
 
 /// The evidence that one link is lossy.
 #[derive(Clone, Copy, Debug, Default)]
@@ -52,16 +50,6 @@ impl LossScore {
 
     pub(crate) fn keeps_losing_pings(self) -> bool {
         self.score == LOSSY_SCORE
-    }
-}
-
-impl FailureDetector {
-    /// Once per period. If this node no longer pings a member, no ack would show that the link has healed.
-    pub(crate) fn expire_loss_scores(&mut self, cx: &Context<'_>) {
-        let lately = cx.now - cx.config.longest_period() * EXPIRY_PERIODS;
-        for (_, record) in self.records.iter_mut().filter(|(_, it)| it.link.acked < Some(lately)) {
-            record.link.loss = LossScore::default();
-        }
     }
 }
 

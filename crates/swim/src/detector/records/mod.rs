@@ -14,6 +14,7 @@ pub(crate) mod link;
 pub(crate) mod link_state;
 mod loss;
 mod port;
+pub(crate) mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,9 +25,12 @@ use headcount_state::{MemberId, Status, Time};
 use self::investigation::Investigation;
 use self::link::{Answer, LinkRecord};
 use self::link_state::LinkState;
+use self::loss::{EXPIRY_PERIODS, LossScore};
+use self::verification::Verification;
 use crate::config::Config;
-use crate::detector::verification::Verification;
+use crate::detector::timing::Timing;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::shared::context::Context;
 use crate::timers::{Timer, Timers};
 
 /// At most this many records of members without an open case: those of the subjects, and some others.
@@ -186,6 +190,14 @@ impl Records {
         }
     }
 
+    /// Once per period. If this node no longer pings a member, no ack would show that the link has healed.
+    pub(crate) fn expire_loss_scores(&mut self, now: Time, config: &Config) {
+        let lately = now - config.longest_period() * EXPIRY_PERIODS;
+        for (_, record) in self.iter_mut().filter(|(_, it)| it.link.acked < Some(lately)) {
+            record.link.loss = LossScore::default();
+        }
+    }
+
     /// All links as if they were one.
     pub(crate) fn pooled(&self) -> LinkCondition {
         self.pooled.condition()
@@ -204,6 +216,21 @@ impl Records {
     pub(crate) fn unanswered(&mut self, id: MemberId) {
         self.entry(id).link.unanswered();
         self.pooled.unanswered();
+    }
+
+    /// Another member has an ack. That does not make an unreachable member reachable from here.
+    pub(crate) fn vouched(&mut self, id: MemberId) {
+        if let Some(record) = self.known_mut(id) {
+            record.state.vouched();
+        }
+    }
+
+    /// How long an ack of `id` may take.
+    pub(crate) fn answer_time(&self, cx: &Context<'_>, timing: &Timing, id: MemberId) -> Duration {
+        match cx.needs_stream(id) {
+            true => self.link(id).longest_timeout(timing),
+            false => self.link(id).timeout(timing),
+        }
     }
 
     /// The number of members whose silence is overdue.

@@ -154,7 +154,7 @@ impl FailureDetector {
             self.ask_for_pings(cx, 1);
         }
         if let Some(id) = next {
-            self.ping_subject(cx, id, Purpose::Backoff);
+            self.base().ping_subject(cx, id, Purpose::Backoff);
         }
     }
 }

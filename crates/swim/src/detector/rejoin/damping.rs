@@ -20,7 +20,7 @@ use std::collections::VecDeque;
 use headcount_state::{Serving, Time, Update, Version};
 
 use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
-use crate::detector::condition::OwnHistory;
+use crate::detector::own_history::OwnHistory;
 use crate::detector::timing::Timing;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;

@@ -147,7 +147,7 @@ fn a_link_that_heals_during_a_measurement_is_measured_again_although_the_last_pi
 fn a_cut_link_to_an_unobserved_member_is_tried_after_a_vouch() {
     let mut cluster = measured(|ping| ping.sent >= after(6_000), 6);
     cluster.detector.watch.subjects.clear();
-    cluster.detector.vouched(id(SUBJECT));
+    cluster.detector.records.vouched(id(SUBJECT));
     cluster.detect(|detector, cx| detector.follow_silences(cx, 6));
     cluster.run_until(after(7_000));
     assert!(cluster.detector.records.link(id(SUBJECT)).acked.is_some());

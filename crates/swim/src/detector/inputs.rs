@@ -6,7 +6,6 @@ use headcount_state::{MemberId, Reason, Time, Version};
 use headcount_wire::{Heartbeat, Hello};
 
 use crate::detector::records::link::DatagramPath;
-use crate::detector::rejoin::backoff::Backoff;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::Context;
@@ -16,7 +15,7 @@ impl FailureDetector {
     pub(crate) fn silence_ends(&mut self, cx: &mut Context<'_>) {
         let silence = cx.now.since(cx.last_heard);
         if silence > cx.config.period * 2 {
-            self.inbound.hears_again(cx.now);
+            self.rejoin.hears_again(cx.now);
         }
         if cx.isolated {
             self.watch.clock.follow_anew();
@@ -89,7 +88,7 @@ impl FailureDetector {
 
     /// A ping has reached this process.
     pub(crate) fn pinged(&mut self, now: Time) {
-        self.inbound.reached(now);
+        self.rejoin.reached(now);
     }
 
     /// The table has taken this node's own suspicion of a member.
@@ -116,10 +115,10 @@ impl FailureDetector {
     /// The table has taken [`Conclusion::BackOff`].
     pub(crate) fn begin_backoff(&mut self, cx: &mut Context<'_>, reason: Reason, wait: Duration) {
         self.stop_judging(cx);
-        self.backoff = Some(Backoff::new(cx.now, reason, wait));
+        self.rejoin.begin_backoff(cx.now, reason, wait);
     }
 
     pub(crate) fn end_backoff(&mut self) {
-        self.backoff = None;
+        self.rejoin.end_backoff();
     }
 }

@@ -68,27 +68,27 @@ impl FailureDetector {
 
     /// Why this node is in rejoin back-off, and until when.
     pub(crate) fn backoff(&self) -> Option<(Reason, Time)> {
-        self.backoff.as_ref().map(|backoff| (backoff.reason(), backoff.ends()))
+        self.rejoin.backoff()
     }
 
     /// Until when this node takes no work, because it has failed repeatedly.
     pub(crate) fn damped_until(&self) -> Option<Time> {
-        self.damping.until()
+        self.rejoin.damped_until()
     }
 
     /// Until when this node counts as flapping, whether or not it is damped.
     pub(crate) fn flaps_until(&self) -> Time {
-        self.damping.flaps_until()
+        self.rejoin.flaps_until()
     }
 
     /// Whether no member reaches this node, though it hears them.
     pub(crate) fn is_unreached(&self) -> bool {
-        self.inbound.is_unreached()
+        self.rejoin.is_unreached()
     }
 
     /// Whether this node has asked members for pings in vain.
     pub(crate) fn misses_pings(&self) -> bool {
-        self.inbound.misses_pings()
+        self.rejoin.misses_pings()
     }
 
     /// The time within which nearly all pings are answered. Zero before the first ack.

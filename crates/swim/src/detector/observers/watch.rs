@@ -103,7 +103,7 @@ impl FailureDetector {
             }
             self.check_streams(cx);
             self.search(cx);
-            self.check_inbound(cx);
+            self.rejoin.check_inbound(cx, &self.timing);
         }
         self.follow_silences(cx, period);
 

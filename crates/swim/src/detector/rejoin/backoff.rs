@@ -16,8 +16,11 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Reason, Status, Time, Update};
 
+use super::Rejoin;
+use super::inbound::ask_for_pings;
+use crate::detector::base::Base;
+use crate::detector::conclusion::Conclusion;
 use crate::detector::timing::OWN_LOSS_MAX;
-use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
@@ -41,7 +44,7 @@ const PINGS_PER_DETECTION_TIME: u32 = 12;
 
 /// The wait of this node.
 #[derive(Clone, Debug)]
-pub(crate) struct Backoff {
+pub(super) struct Backoff {
     reason: Reason,
     /// How long the link must be good.
     good_for: Duration,
@@ -54,7 +57,7 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn new(now: Time, reason: Reason, good_for: Duration) -> Backoff {
+    pub(super) fn new(now: Time, reason: Reason, good_for: Duration) -> Backoff {
         let latest =
             now + if reason == Reason::Link { BAD_LINK_WAIT_MAX } else { UNREACHED_WAIT_MAX };
         let outcomes = VecDeque::new();
@@ -69,17 +72,17 @@ impl Backoff {
         }
     }
 
-    pub(crate) fn reason(&self) -> Reason {
+    pub(super) fn reason(&self) -> Reason {
         self.reason
     }
 
     /// When the wait ends if the link stays as it is.
-    pub(crate) fn ends(&self) -> Time {
+    pub(super) fn ends(&self) -> Time {
         self.good_since.map_or(self.latest, |since| (since + self.good_for).min(self.latest))
     }
 
     /// A ping that measures this node's own link was answered, or was not.
-    pub(crate) fn record(&mut self, now: Time, is_acked: bool) {
+    pub(super) fn record(&mut self, now: Time, is_acked: bool) {
         self.outcomes.truncate(PINGS - 1);
         self.outcomes.push_front(is_acked);
         let lost = self.outcomes.iter().filter(|is_acked| !**is_acked).count();
@@ -106,9 +109,14 @@ impl LifeCycle for Option<Backoff> {
     }
 }
 
-impl FailureDetector {
+impl Rejoin {
     /// This node hears a claim about its own name. Returns true if it must not refute the claim for now.
-    pub(crate) fn withholds_refutation(&mut self, cx: &mut Context<'_>, update: &Update) -> bool {
+    pub(in crate::detector) fn withholds_refutation(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        update: &Update,
+    ) -> bool {
         let claim = update.claim;
         let accuses = matches!(claim.status(), Status::Suspect | Status::Failed);
         let own = cx.table.get(claim.id).filter(|own| own.claim.life() == claim.life());
@@ -117,7 +125,7 @@ impl FailureDetector {
             return false;
         };
 
-        if self.accepts_accusation(update) {
+        if self.accepts_accusation(base, update) {
             return true;
         }
         if claim.status() == Status::Suspect {
@@ -126,9 +134,9 @@ impl FailureDetector {
 
         let is_own_link_bad =
             update.evidence.is_some_and(|evidence| evidence.reason == Reason::Link)
-                && self.own.loss_to_others(claim.id) > OWN_LOSS_MAX;
+                && base.own.loss_to_others(claim.id) > OWN_LOSS_MAX;
         if !is_own_link_bad {
-            self.count_verdict(cx, update);
+            self.count_verdict(cx, base, update);
             return false;
         }
 
@@ -136,25 +144,25 @@ impl FailureDetector {
         let newer = if own.claim.version > claim.version { own.claim } else { claim };
         let claim = Update { claim: newer.with_status(Status::Failed), ..update.clone() };
         let wait = GOOD_FOR * (1 + self.damping.recent_outages(cx.now) as u32);
-        self.conclude(Conclusion::BackOff { claim, reason: Reason::Link, wait });
+        base.conclude(Conclusion::BackOff { claim, reason: Reason::Link, wait });
         true
     }
 
     /// The next ping of a node that waits, or the end of its wait.
-    pub(crate) fn backoff_due(&mut self, cx: &mut Context<'_>) {
+    pub(in crate::detector) fn backoff_due(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
         let Some(backoff) = &mut self.backoff else { return };
         let is_unreached = self.inbound.is_unreached() && cx.now < backoff.latest;
         if cx.now >= backoff.ends() && !is_unreached {
-            self.count_outage(cx);
-            return self.conclude(Conclusion::Rejoin);
+            self.count_outage(cx, base);
+            return base.conclude(Conclusion::Rejoin);
         }
 
         let next = backoff.next_turn(cx);
         if is_unreached {
-            self.ask_for_pings(cx, 1);
+            ask_for_pings(cx, base.timing, 1);
         }
         if let Some(id) = next {
-            self.base().ping_subject(cx, id, Purpose::Backoff);
+            base.ping_subject(cx, id, Purpose::Backoff);
         }
     }
 }

@@ -19,15 +19,17 @@ use std::collections::VecDeque;
 
 use headcount_state::{Serving, Time, Update, Version};
 
+use super::Rejoin;
 use crate::config::{DAMPED_FOR, OUTAGE_WINDOW, OUTAGES_ALLOWED};
+use crate::detector::base::Base;
+use crate::detector::conclusion::Conclusion;
 use crate::detector::own_history::OwnHistory;
 use crate::detector::timing::Timing;
-use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 
 /// The outages of this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Damping {
+pub(super) struct Damping {
     /// When the latest ones were counted, the latest first.
     outages: VecDeque<Time>,
     /// The latest verdict that counted as an outage.
@@ -39,16 +41,16 @@ pub(crate) struct Damping {
 
 impl Damping {
     /// Until when this node takes no work.
-    pub(crate) fn until(&self) -> Option<Time> {
+    pub(super) fn until(&self) -> Option<Time> {
         self.until
     }
 
-    pub(crate) fn flaps_until(&self) -> Time {
+    pub(super) fn flaps_until(&self) -> Time {
         self.flaps_until
     }
 
     /// The outages within the window, up to the number that starts damping.
-    pub(crate) fn recent_outages(&self, now: Time) -> usize {
+    pub(super) fn recent_outages(&self, now: Time) -> usize {
         self.outages.iter().filter(|at| now.since(**at) <= OUTAGE_WINDOW).count()
     }
 
@@ -87,26 +89,31 @@ impl Damping {
     }
 }
 
-impl FailureDetector {
+impl Rejoin {
     /// This node hears that it was declared failed. Many members may report one outage.
-    pub(crate) fn count_verdict(&mut self, cx: &Context<'_>, verdict: &Update) {
-        if self.damping.note_verdict(cx.now, verdict, &self.own, &self.timing) {
-            self.count_outage(cx);
+    pub(super) fn count_verdict(
+        &mut self,
+        cx: &Context<'_>,
+        base: &mut Base<'_>,
+        verdict: &Update,
+    ) {
+        if self.damping.note_verdict(cx.now, verdict, base.own, base.timing) {
+            self.count_outage(cx, base);
         }
     }
 
-    pub(crate) fn count_outage(&mut self, cx: &Context<'_>) {
+    pub(super) fn count_outage(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
         self.damping.count(cx.now);
-        self.follow_damping(cx);
+        self.follow_damping(cx, base);
     }
 
     /// Once per period, and after each outage.
-    pub(crate) fn follow_damping(&mut self, cx: &Context<'_>) {
+    pub(in crate::detector) fn follow_damping(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
         let Some(until) = self.damping.until else { return };
         if until <= cx.now || is_needed_by_pool(cx) {
             self.damping.until = None;
         }
-        self.conclude(Conclusion::PublishServing);
+        base.conclude(Conclusion::PublishServing);
     }
 }
 

@@ -12,8 +12,10 @@ use headcount_state::{Reason, Status, Time, Update};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
 
+use super::Rejoin;
+use crate::detector::base::Base;
+use crate::detector::conclusion::Conclusion;
 use crate::detector::timing::Timing;
-use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 use crate::shared::outbox::Outgoing;
 
@@ -25,7 +27,7 @@ const ASKED_TIMES: u32 = 2;
 
 /// The pings of other members to this node.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Inbound {
+pub(super) struct Inbound {
     /// Since when this node has heard others without a long break.
     hears_since: Time,
     /// When a member last pinged it.
@@ -37,29 +39,29 @@ pub(crate) struct Inbound {
 }
 
 impl Inbound {
-    pub(crate) fn new(now: Time) -> Inbound {
+    pub(super) fn new(now: Time) -> Inbound {
         Inbound { hears_since: now, reached: None, asked: 0, unreached: false }
     }
 
     /// Whether no member reaches this node, though it hears them.
-    pub(crate) fn is_unreached(&self) -> bool {
+    pub(super) fn is_unreached(&self) -> bool {
         self.unreached
     }
 
     /// Whether this node has asked members for pings in vain.
-    pub(crate) fn misses_pings(&self) -> bool {
+    pub(super) fn misses_pings(&self) -> bool {
         self.asked > ASKED_TIMES
     }
 
     /// Another member pinged this process at the address that the cluster knows.
-    pub(crate) fn reached(&mut self, now: Time) {
+    pub(super) fn reached(&mut self, now: Time) {
         self.reached = Some(now);
         self.asked = 0;
         self.unreached = false;
     }
 
     /// This node hears others again.
-    pub(crate) fn hears_again(&mut self, now: Time) {
+    pub(super) fn hears_again(&mut self, now: Time) {
         self.hears_since = now;
     }
 
@@ -81,61 +83,71 @@ impl Inbound {
     }
 }
 
-impl FailureDetector {
+impl Rejoin {
     /// Once per period: asks for pings if none came although this node hears others.
-    pub(crate) fn check_inbound(&mut self, cx: &mut Context<'_>) {
-        if self.inbound.count_period(cx.now, cx.last_heard, &self.timing) {
-            self.ask_for_pings(cx, ASKED_AT_ONCE);
+    pub(in crate::detector) fn check_inbound(&mut self, cx: &mut Context<'_>, timing: &Timing) {
+        if self.inbound.count_period(cx.now, cx.last_heard, timing) {
+            ask_for_pings(cx, timing, ASKED_AT_ONCE);
         }
     }
 
     /// This node is accused. Returns true if the accusation is right because nobody reaches it.
-    pub(crate) fn accepts_accusation(&mut self, update: &Update) -> bool {
+    pub(super) fn accepts_accusation(&mut self, base: &mut Base<'_>, update: &Update) -> bool {
         if !self.inbound.unreached {
             if !self.inbound.misses_pings() {
                 return false;
             }
             self.inbound.unreached = true;
-            self.conclude(Conclusion::NotReached);
+            base.conclude(Conclusion::NotReached);
         }
         if update.claim.status() == Status::Failed {
             let (claim, reason) = (update.clone(), Reason::Silent);
-            self.conclude(Conclusion::BackOff { claim, reason, wait: self.timing.period });
+            base.conclude(Conclusion::BackOff { claim, reason, wait: base.timing.period });
         }
         true
     }
+}
 
-    /// Asks random members to ping this node: first those that it heard lately. Others may be cut off from it, and
-    /// their silence would say nothing about its address.
-    pub(crate) fn ask_for_pings(&self, cx: &mut Context<'_>, members: usize) {
-        let mut asked = Vec::new();
-        cx.peers.sample(cx.rng, usize::MAX, &[], &mut asked);
-        let lately = cx.now - self.timing.suppression();
-        sort_by_key(&mut asked, |id| cx.heartbeats.get(*id).is_none_or(|heard| heard.at < lately));
-        asked.truncate(members);
-        let target = Target::of(cx.table.own_id(), cx.table.own_life());
-        for id in asked {
-            let Some(address) = cx.table.peer_address(id) else { continue };
-            let body = Body::PingReq { nonce: cx.rng.random(), target, want_nack: false };
-            cx.send(Outgoing::new(address, Some(id), body));
-        }
+/// Asks random members to ping this node: first those that it heard lately. Others may be cut off from it, and
+/// their silence would say nothing about its address.
+pub(super) fn ask_for_pings(cx: &mut Context<'_>, timing: &Timing, members: usize) {
+    let mut asked = Vec::new();
+    cx.peers.sample(cx.rng, usize::MAX, &[], &mut asked);
+    let lately = cx.now - timing.suppression();
+    sort_by_key(&mut asked, |id| cx.heartbeats.get(*id).is_none_or(|heard| heard.at < lately));
+    asked.truncate(members);
+    let target = Target::of(cx.table.own_id(), cx.table.own_life());
+    for id in asked {
+        let Some(address) = cx.table.peer_address(id) else { continue };
+        let body = Body::PingReq { nonce: cx.rng.random(), target, want_nack: false };
+        cx.send(Outgoing::new(address, Some(id), body));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::detector::records::Records;
     use crate::shared::fixture::{START, after, shared_state};
 
     #[test]
     fn a_node_that_no_ping_reaches_tries_again_after_ten_minutes() {
         let mut shared = shared_state(3);
-        let mut detector = FailureDetector::new(&shared.config, START);
-        detector.inbound.unreached = true;
-        detector.begin_backoff(&mut shared.at(START), Reason::Silent, detector.timing.period);
-        for (ms, conclusions) in [(599_999, &[][..]), (600_000, &[Conclusion::Rejoin])] {
-            detector.backoff_due(&mut shared.at(after(ms)));
-            assert_eq!(detector.take_conclusions(), conclusions);
+        let timing = Timing::of(&shared.config);
+        let mut records = Records::new(&shared.config);
+        let mut rejoin = Rejoin::new(START);
+        rejoin.inbound.unreached = true;
+        rejoin.begin_backoff(START, Reason::Silent, timing.period);
+        for (ms, expected) in [(599_999, &[][..]), (600_000, &[Conclusion::Rejoin])] {
+            let mut base = Base {
+                timing: &timing,
+                records: &mut records,
+                own: &Default::default(),
+                subjects: &[],
+                conclusions: &mut Vec::new(),
+            };
+            rejoin.backoff_due(&mut shared.at(after(ms)), &mut base);
+            assert_eq!(base.conclusions, expected);
         }
     }
 }

@@ -17,7 +17,7 @@ fn hear_ack(cluster: &mut Cluster, at: Time) {
 fn outages_after_verdict(cluster: &mut Cluster, at: Time, incarnation: u32) -> usize {
     cluster.run_until(at);
     hear_own_failure(cluster, incarnation, Reason::Silent);
-    cluster.detector.damping.recent_outages(at)
+    cluster.detector.rejoin.recent_outages(at)
 }
 
 /// This node loses all of its scheduled pings.

@@ -115,7 +115,7 @@ impl FailureDetector {
         }
         self.queries.clear();
         self.link_tests.clear();
-        self.measurements.clear();
+        self.links.drop_measurements();
     }
 }
 

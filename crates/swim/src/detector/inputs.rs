@@ -35,20 +35,15 @@ impl FailureDetector {
         }
     }
 
-    /// A live member has another address. What this node found at the old one says nothing about the new one, but an
-    /// unreachable member must still answer before it gets work.
+    /// A live member has another address. What this node found at the old one says nothing about the new one.
     pub(crate) fn member_moved(&mut self, now: Time, id: MemberId) {
         if self.verifying(id).is_some() {
             self.conclude(Conclusion::Dismissed(id));
         }
-        let was_unreachable = self.records.get(id).is_unreachable();
-        self.records.forget(id);
-        if was_unreachable {
-            self.records.await_ack(now, id);
-        }
+        let (links, mut base) = self.lend_links();
+        links.member_moved(now, &mut base, id);
         self.queries.forget(id);
         self.link_tests.forget(id);
-        self.measurements.forget(id);
     }
 
     /// The heartbeat came in a datagram.

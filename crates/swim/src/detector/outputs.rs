@@ -39,7 +39,7 @@ impl FailureDetector {
             unreachable: id != own && self.is_unreachable(id),
             datagrams_lost: self.records.link(id).has_lost_datagrams(),
             reporters: if claim.is_live() {
-                self.reach.reporters(id).collect()
+                self.links.reporters(id).collect()
             } else {
                 Vec::new()
             },

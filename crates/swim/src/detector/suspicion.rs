@@ -143,6 +143,11 @@ impl Suspicions {
         self.running.keys().copied()
     }
 
+    /// The suspected members, and since when they are.
+    pub(crate) fn suspects_since(&self) -> impl Iterator<Item = (MemberId, Time)> + '_ {
+        self.running.iter().map(|(id, suspicion)| (*id, suspicion.started))
+    }
+
     pub(crate) fn contains(&self, subject: MemberId) -> bool {
         self.running.contains_key(&subject)
     }

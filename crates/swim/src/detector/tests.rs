@@ -2,6 +2,7 @@
 
 mod links;
 mod rejoining;
+mod silences;
 mod verdicts;
 
 use std::time::Duration;
@@ -140,8 +141,8 @@ impl Cluster {
     /// Handles everything that is due until then.
     fn run_until(&mut self, end: Time) {
         let due = |it: &Cluster| {
-            let FailureDetector { records, link_tests, measurements, .. } = &it.detector;
-            let parts: [&dyn LifeCycle; 4] = [&it.shared.pings, records, link_tests, measurements];
+            let FailureDetector { records, link_tests, links, .. } = &it.detector;
+            let parts: [&dyn LifeCycle; 4] = [&it.shared.pings, records, link_tests, links];
             parts.into_iter().filter_map(|part| part.due()).min()
         };
         while let Some(due) = due(self).filter(|due| *due <= end) {

@@ -21,11 +21,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount_state::sort::sorted_distinct;
 use headcount_state::{Life, MemberId, Time};
 use headcount_wire::Finding;
 
-use crate::detector::FailureDetector;
+use super::Links;
+use crate::detector::base::Base;
+use crate::detector::own_history::OwnHistory;
 use crate::detector::query_sender::{QuerySender, opinion, send_repeated};
 use crate::detector::records::link_state::{LinkFault, LinkState};
 use crate::detector::timing::OWN_LOSS_MAX;
@@ -38,7 +39,7 @@ use crate::timers::{Timer, Timers};
 const MEASUREMENTS_MAX: usize = 32;
 
 /// Pings that measure a link.
-pub(crate) const PINGS: u32 = 10;
+pub(in crate::detector) const PINGS: u32 = 10;
 
 /// A measurement with at most this many acks shows [`LinkFault::HeavyLoss`].
 const HEAVY_LOSS_ACKS_MAX: u32 = 3;
@@ -68,6 +69,16 @@ struct Measurement {
     /// Members that wait for the result.
     senders: Vec<QuerySender>,
     due: Time,
+}
+
+/// The result of a measurement.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::detector) struct Measured {
+    pub(in crate::detector) life: Life,
+    /// This node's vote.
+    pub(in crate::detector) finding: Finding,
+    /// If the link is bad, it should be measured again at once.
+    pub(in crate::detector) may_have_healed: bool,
 }
 
 /// What a measurement that is due needs next.
@@ -162,16 +173,16 @@ impl Measurement {
 
 /// The links that this node measures, by subject.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Measurements {
+pub(super) struct Measurements {
     open: BTreeMap<MemberId, Measurement>,
 }
 
 impl Measurements {
-    pub(crate) fn is_open(&self, subject: MemberId) -> bool {
+    pub(super) fn is_open(&self, subject: MemberId) -> bool {
         self.open.contains_key(&subject)
     }
 
-    pub(crate) fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.open.clear();
     }
 }
@@ -208,19 +219,16 @@ fn finding(acks: u32, own_loss: f64) -> Finding {
     }
 }
 
-impl FailureDetector {
+impl Links {
     /// Measures this node's link to a member, for itself or for the sender of a query.
     pub(in crate::detector) fn measure(
         &mut self,
         cx: &mut Context<'_>,
+        base: &mut Base<'_>,
         subject: MemberId,
         life: Life,
         sender: Option<QuerySender>,
     ) {
-        if sender.is_some() {
-            self.mark_tested(cx.now, subject);
-        }
-
         let running = self.measurements.open.contains_key(&subject);
         if !running && self.measurements.open.len() >= MEASUREMENTS_MAX {
             cx.stats.queries_dropped += u64::from(sender.is_some());
@@ -228,7 +236,7 @@ impl FailureDetector {
         }
 
         if !running {
-            self.records.entry(subject).state.measurement_began(cx.now);
+            base.records.entry(subject).state.measurement_began(cx.now);
         }
         let measurement =
             self.measurements.open.entry(subject).or_insert_with(|| Measurement::new(life, cx.now));
@@ -237,18 +245,10 @@ impl FailureDetector {
         }
     }
 
-    /// Sends the pings of measurements that are due, and votes where one is complete.
-    pub(crate) fn measurements_due(&mut self, cx: &mut Context<'_>) {
-        let measured = self.measurements.open.iter();
-        let due = measured.filter(|(_, measurement)| measurement.due <= cx.now);
-        for subject in sorted_distinct(due.map(|(subject, _)| *subject)) {
-            self.continue_measurement(cx, subject);
-        }
-    }
-
     /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
-    pub(crate) fn measurement_acked(
+    pub(in crate::detector) fn measurement_acked(
         &mut self,
+        base: &mut Base<'_>,
         subject: MemberId,
         sent: Time,
         by_tunnel: bool,
@@ -260,95 +260,111 @@ impl FailureDetector {
         }
 
         let lost_since = measurement.lost_since_first_ack(sent);
-        if lost_since <= 1 || !self.needs_proof(subject) {
-            self.change_link(subject, LinkState::enough_acks);
+        if lost_since <= 1 || !self.needs_proof(base, subject) {
+            self.change_link(base, subject, LinkState::enough_acks);
         }
     }
 
-    fn continue_measurement(&mut self, cx: &mut Context<'_>, subject: MemberId) {
+    /// The members whose measurements are due, in id order.
+    pub(in crate::detector) fn due_measurements(&self, now: Time) -> Vec<MemberId> {
+        let due = self.measurements.open.iter().filter(|(_, measurement)| measurement.due <= now);
+        due.map(|(subject, _)| *subject).collect()
+    }
+
+    /// Sends the next ping of a measurement, or finishes the measurement.
+    pub(in crate::detector) fn continue_measurement(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        subject: MemberId,
+    ) -> Option<Measured> {
         let live = cx.table.live_life(subject);
-        let Some(measurement) = self.measurements.open.get_mut(&subject) else { return };
-        match measurement.advance(cx.now, live, cx.config.period, self.timing.detection_time) {
-            Step::Ping => self.base().ping_subject(cx, subject, Purpose::LinkTest),
+        let measurement = self.measurements.open.get_mut(&subject)?;
+        match measurement.advance(cx.now, live, cx.config.period, base.timing.detection_time) {
+            Step::Ping => base.ping_subject(cx, subject, Purpose::LinkTest),
             Step::Wait => {}
             Step::Finish { acks } => {
-                if let Some(measurement) = self.measurements.open.remove(&subject) {
-                    self.finish_measurement(cx, subject, &measurement, acks);
-                }
+                let measurement = self.measurements.open.remove(&subject)?;
+                return Some(self.finish_measurement(cx, base, subject, &measurement, acks));
             }
         }
+        None
     }
 
     fn finish_measurement(
         &mut self,
         cx: &mut Context<'_>,
+        base: &mut Base<'_>,
         subject: MemberId,
         measurement: &Measurement,
         acks: u32,
-    ) {
-        let is_valid = measurement.sent == PINGS && self.may_accuse(cx);
-        let own_loss = self.own.loss_to_others(subject);
+    ) -> Measured {
+        let is_valid = measurement.sent == PINGS && base.may_accuse(cx);
+        let own_loss = base.own.loss_to_others(subject);
         let finding = if is_valid { finding(acks, own_loss) } else { Finding::Abstain };
 
-        let last_ack = self.records.link(subject).acked;
+        let last_ack = base.records.link(subject).acked;
         let last_ack_age = last_ack.map_or(Duration::MAX, |acked| cx.now.since(acked));
         for sender in &measurement.senders {
             let needs_repeats =
-                self.records.state(sender.id).has_failed_measurement() || own_loss > 0.5;
+                base.records.state(sender.id).has_failed_measurement() || own_loss > 0.5;
             let vote = opinion(sender, finding, last_ack_age, false);
             send_repeated(cx, vote, needs_repeats && sender.may_gossip);
         }
-        self.link_tests.vote(cx.now, subject, cx.table.own_id(), finding);
+        let life = measurement.life;
         if !is_valid {
-            return;
+            return Measured { life, finding, may_have_healed: false };
         }
 
         if finding == Finding::Vouch {
             let has_healed = measurement.unanswered.last() < measurement.first_acked.as_ref();
-            let needs_proof = self.needs_proof(subject);
-            self.change_link(subject, |state| state.measurement_passed(has_healed, needs_proof));
+            let needs_proof = self.needs_proof(base, subject);
+            self.change_link(base, subject, |state| {
+                state.measurement_passed(has_healed, needs_proof)
+            });
         } else {
             let fault = measurement.fault(acks, last_ack);
-            let is_to_blame = (fault == LinkFault::Cut || self.reaches_others_well(subject))
-                && !self.is_behind_full_queue(cx, subject);
-            self.change_link(subject, |state| state.measurement_failed(cx.now, fault, is_to_blame));
-        }
-
-        if finding == Finding::Confirm && self.watch.subjects.contains(&subject) {
-            self.start_link_test(cx, subject, measurement.life);
+            let is_to_blame = (fault == LinkFault::Cut || self.reaches_others_well(base, subject))
+                && !is_behind_full_queue(cx, base.own, subject);
+            self.change_link(base, subject, |state| {
+                state.measurement_failed(cx.now, fault, is_to_blame)
+            });
         }
 
         // The fault may be over, also if a single ping was lost since. Without a new measurement, the member would stay
         // unreachable until its next regular ping.
         let has_one_loss =
             acks > 1 && measurement.lost_since_first_ack(cx.now) == 1 && !cx.is_congested(subject);
-        if has_one_loss || last_ack > measurement.unanswered.last().copied() {
-            self.remeasure_unreachable(cx, subject);
-        }
+        let may_have_healed = has_one_loss || last_ack > measurement.unanswered.last().copied();
+        Measured { life, finding, may_have_healed }
     }
 
     /// Whether five acks may be luck. If the other links are lossy too, no link could give a better proof.
-    fn needs_proof(&self, subject: MemberId) -> bool {
-        self.records.state(subject).has_heavy_loss() && self.reaches_others_well(subject)
-    }
-
-    /// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links
-    /// would keep the queue full.
-    pub(crate) fn is_behind_full_queue(&self, cx: &Context<'_>, id: MemberId) -> bool {
-        cx.is_congested(id) && self.own.loss_to_others(id) >= OWN_LOSS_MAX
+    fn needs_proof(&self, base: &Base<'_>, subject: MemberId) -> bool {
+        base.records.state(subject).has_heavy_loss() && self.reaches_others_well(base, subject)
     }
 
     /// Whether this node's links work, apart from those that are known to be bad. Otherwise several bad links would
     /// hide each other.
-    fn reaches_others_well(&self, subject: MemberId) -> bool {
+    fn reaches_others_well(&self, base: &Base<'_>, subject: MemberId) -> bool {
         let counts = |id: MemberId| {
             id != subject
-                && !self.records.state(id).has_failed_measurement()
-                && !self.is_unreachable(id)
+                && !base.records.state(id).has_failed_measurement()
+                && !self.is_unreachable(base.records, id)
         };
-        let loss = self.own.loss_to(counts, GOOD_LINK_PINGS_MIN);
-        loss.unwrap_or_else(|| self.own.loss_to_others(subject)) < OWN_LOSS_MAX
+        let loss = base.own.loss_to(counts, GOOD_LINK_PINGS_MIN);
+        loss.unwrap_or_else(|| base.own.loss_to_others(subject)) < OWN_LOSS_MAX
     }
+}
+
+/// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links
+/// would keep the queue full.
+pub(in crate::detector) fn is_behind_full_queue(
+    cx: &Context<'_>,
+    own: &OwnHistory,
+    id: MemberId,
+) -> bool {
+    cx.is_congested(id) && own.loss_to_others(id) >= OWN_LOSS_MAX
 }
 
 #[cfg(test)]

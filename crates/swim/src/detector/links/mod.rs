@@ -1,6 +1,74 @@
-//! This node's own links to other members.
+//! This node's own links: which live members are *unreachable* from here, and so get no work from this node.
+//!
+//! ```text
+//!   sweep.rs ── pings the members that this node does not observe
+//!     │
+//!     v
+//!   silence.rs ────── no ack or vouch for almost three detection times ──┐
+//!   measurement.rs ── fewer than five acks for ten pings ────────────────┼──> unreachable
+//!   reach.rs ──────── nobody was heard for the detection time ───────────┘         │
+//!                                                                                  v
+//!                                              reach.rs reports it in this node's attributes
+//! ```
+//! # Rules
+//! - Only `silence.rs`, `measurement.rs` and `reach.rs` make a member unreachable. `../records/link_state.rs` holds the
+//!   result for each link, and says when it ends. `sweep.rs` only sends pings.
+//! - This part fails no member. It returns the result of a measurement, and the detector takes that to a link test.
+//! - It borrows a [`Base`], and cannot reach the rest of the detector.
+//! - `../observers/mod.rs` gives the reason and the test of each rule, under "Unreachable members" and "Lossy links".
 
-pub(super) mod measurement;
-pub(super) mod reach;
-pub(super) mod silence;
-pub(super) mod sweep;
+mod measurement;
+mod reach;
+mod silence;
+mod sweep;
+
+use headcount_state::{MemberId, Time};
+
+use self::measurement::Measurements;
+pub(super) use self::measurement::PINGS;
+#[cfg(test)]
+pub(super) use self::measurement::is_behind_full_queue;
+use self::reach::Reach;
+use self::silence::Healing;
+use self::sweep::Sweep;
+use super::base::Base;
+use crate::lifecycle::{LifeCycle, life_cycle_of};
+
+/// What this node is finding out about its links, and what other members report about theirs.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    measurements: Measurements,
+    reach: Reach,
+    healing: Healing,
+    sweep: Sweep,
+}
+
+life_cycle_of!(Links: measurements, reach);
+
+impl Links {
+    /// All links are forgotten, and taken for good. The reports of other members stay.
+    pub(super) fn reset(&mut self, base: &mut Base<'_>) {
+        self.assume_all_reachable(base);
+        self.healing = Healing::default();
+        self.sweep = Sweep::default();
+    }
+
+    /// Drops what this node found at a member's old address. An unreachable member must still answer before it gets work.
+    pub(super) fn member_moved(&mut self, now: Time, base: &mut Base<'_>, id: MemberId) {
+        let was_unreachable = base.records.get(id).is_unreachable();
+        base.records.forget(id);
+        if was_unreachable {
+            base.records.await_ack(now, id);
+        }
+        self.measurements.forget(id);
+    }
+
+    pub(super) fn drop_measurements(&mut self) {
+        self.measurements.clear();
+    }
+
+    /// The members that report that they cannot reach this one.
+    pub(super) fn reporters(&self, id: MemberId) -> impl Iterator<Item = MemberId> {
+        self.reach.reporters(id)
+    }
+}

@@ -6,7 +6,7 @@
 //!   or else of a reporter of this node ──┘
 //!   isolated for the detection time ──> all members are unreachable from here, each until its own ack
 //! ```
-//! `link_state.rs` says when a single link becomes unreachable, and when that ends.
+//! `../records/link_state.rs` says when a single link becomes unreachable, and when that ends.
 //!
 //! None of this is a status, and no member fails for it: a member that others reach is alive.
 //!
@@ -18,15 +18,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount_state::sort::sort;
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 
+use super::Links;
+use super::measurement::is_behind_full_queue;
+use crate::detector::base::Base;
+use crate::detector::conclusion::Conclusion;
 use crate::detector::records::link_state::LinkState;
 use crate::detector::records::{MemberRecord, Records};
 use crate::detector::timing::RECHECKS_PER_PERIOD;
-use crate::detector::{Conclusion, FailureDetector};
 use crate::lifecycle::{LifeCycle, Size};
 use crate::shared::context::Context;
 
 /// The most members whose reports are kept.
-pub(crate) const REPORTERS_MAX: usize = 1_024;
+pub(super) const REPORTERS_MAX: usize = 1_024;
 
 /// Periods before an unreachable member is reported. A link test may have failed it by then.
 const REPORT_AFTER: u32 = 15;
@@ -36,7 +39,7 @@ const REPORT_EVERY: u32 = 10;
 
 /// Whether this node is cut off from all members, and which members others cannot reach.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reach {
+pub(super) struct Reach {
     /// This node has heard nobody for so long that all members are unreachable.
     alone: bool,
     /// What each reporter says it cannot reach.
@@ -48,21 +51,21 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(super) fn is_alone(&self) -> bool {
         self.alone
     }
 
     /// The members that report that they cannot reach this one.
-    pub(crate) fn reporters(&self, id: MemberId) -> impl Iterator<Item = MemberId> {
+    pub(super) fn reporters(&self, id: MemberId) -> impl Iterator<Item = MemberId> {
         self.reporters.get(&id).into_iter().flatten().copied()
     }
 
     /// The members that any member reports, in id order.
-    pub(crate) fn reported(&self) -> impl Iterator<Item = MemberId> {
+    pub(super) fn reported(&self) -> impl Iterator<Item = MemberId> {
         self.reporters.keys().copied()
     }
 
-    pub(crate) fn is_reported(&self, id: MemberId) -> bool {
+    pub(super) fn is_reported(&self, id: MemberId) -> bool {
         self.reporters.contains_key(&id)
     }
 
@@ -115,144 +118,170 @@ impl LifeCycle for Reach {
     }
 }
 
-impl FailureDetector {
+impl Links {
     /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
-    pub(crate) fn is_unreachable(&self, id: MemberId) -> bool {
-        self.reach.alone || self.records.get(id).is_unreachable()
+    pub(in crate::detector) fn is_unreachable(&self, records: &Records, id: MemberId) -> bool {
+        self.reach.alone || records.get(id).is_unreachable()
     }
 
     /// Applies a transition that may make a member reachable or unreachable.
-    pub(crate) fn change_link(&mut self, id: MemberId, transition: impl FnOnce(&mut LinkState)) {
-        self.change_reach(id, |records| records.change_state(id, transition));
+    pub(super) fn change_link(
+        &mut self,
+        base: &mut Base<'_>,
+        id: MemberId,
+        transition: impl FnOnce(&mut LinkState),
+    ) {
+        self.change_reach(base, id, |records| records.change_state(id, transition));
     }
 
     /// Changes the record of a member, and tells the engine if it became reachable or unreachable.
-    fn change_reach(&mut self, id: MemberId, change: impl FnOnce(&mut Records)) {
-        let was_unreachable = self.is_unreachable(id);
-        change(&mut self.records);
-        match (was_unreachable, self.is_unreachable(id)) {
-            (false, true) => self.conclude(Conclusion::Unreachable(id)),
-            (true, false) => self.conclude(Conclusion::Reachable(id)),
+    fn change_reach(
+        &mut self,
+        base: &mut Base<'_>,
+        id: MemberId,
+        change: impl FnOnce(&mut Records),
+    ) {
+        let was_unreachable = self.is_unreachable(base.records, id);
+        change(base.records);
+        match (was_unreachable, self.is_unreachable(base.records, id)) {
+            (false, true) => base.conclude(Conclusion::Unreachable(id)),
+            (true, false) => base.conclude(Conclusion::Reachable(id)),
             _ => {}
         }
     }
 
     /// Others vouch for a member that does not answer this node: measures its link.
-    pub(crate) fn silent_but_vouched_for(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        let silent = self.records.link(id).is_silent();
-        let lately = cx.now - self.timing.link_test_cooldown();
+    pub(in crate::detector) fn silent_but_vouched_for(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        id: MemberId,
+    ) {
+        let silent = base.records.link(id).is_silent();
+        let lately = cx.now - base.timing.link_test_cooldown();
         if silent
-            && !self.is_behind_full_queue(cx, id)
-            && self.may_accuse(cx)
-            && self.records.state(id).measured() <= Some(lately)
+            && !is_behind_full_queue(cx, base.own, id)
+            && base.may_accuse(cx)
+            && base.records.state(id).measured() <= Some(lately)
         {
-            self.measure_own_link(cx, id);
+            self.measure_own_link(cx, base, id);
         }
     }
 
     /// A member answered. If its link was bad, the link is measured again.
-    pub(crate) fn remeasure_unreachable(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        if self.records.state(id).is_bad() {
-            self.measure_own_link(cx, id);
+    pub(in crate::detector) fn remeasure_unreachable(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        id: MemberId,
+    ) {
+        if base.records.state(id).is_bad() {
+            self.measure_own_link(cx, base, id);
         }
     }
 
-    fn measure_own_link(&mut self, cx: &mut Context<'_>, id: MemberId) {
+    fn measure_own_link(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>, id: MemberId) {
         if let Some(life) = cx.table.live_life(id) {
-            self.measure(cx, id, life, None);
+            self.measure(cx, base, id, life, None);
         }
     }
 
     /// Once per period: measures bad links again, and reports members that stay unreachable.
-    pub(crate) fn follow_reach(&mut self, cx: &mut Context<'_>) {
-        self.records.trim(cx.now);
+    pub(in crate::detector) fn follow_reach(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
+        base.records.trim(cx.now);
 
         let alone = cx.isolated && cx.now.since(cx.last_heard) >= cx.config.detection_time;
         if alone && !self.reach.alone {
             let peers = cx.table.live().map(|record| record.id());
-            let peers = peers.filter(|id| *id != cx.table.own_id() && !self.is_unreachable(*id));
+            let peers = peers
+                .filter(|id| *id != cx.table.own_id() && !self.is_unreachable(base.records, *id));
             let peers: Vec<MemberId> = peers.collect();
-            self.conclusions.extend(peers.into_iter().map(Conclusion::Unreachable));
+            base.conclusions.extend(peers.into_iter().map(Conclusion::Unreachable));
             self.reach.alone = true;
         }
 
-        if !self.may_accuse(cx) {
+        if !base.may_accuse(cx) {
             return;
         }
         if cx.has_observers() {
-            self.measure_again(cx);
+            self.measure_again(cx, base);
         }
-        self.update_report(cx);
+        self.update_report(cx, base);
     }
 
     /// This node hears a member again, which says nothing about the others. The detectors `swim` and `lifeguard` fail
     /// the silent ones by themselves.
-    pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_>) {
+    pub(in crate::detector) fn end_isolation(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
         if !std::mem::take(&mut self.reach.alone) {
             return;
         }
         let own = cx.table.own_id();
         let peers = cx.table.live().map(|record| record.id()).filter(|id| *id != own);
         if cx.has_observers() {
-            peers.for_each(|id| self.records.await_ack(cx.now, id));
-            self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
+            peers.for_each(|id| base.records.await_ack(cx.now, id));
+            self.recheck(cx, base, cx.now, RECHECKS_PER_PERIOD);
         } else {
-            self.conclusions.extend(peers.map(Conclusion::Reachable));
+            base.conclusions.extend(peers.map(Conclusion::Reachable));
         }
     }
 
     /// All links are forgotten, and taken for good.
-    pub(crate) fn assume_all_reachable(&mut self) {
-        for id in self.records.select(MemberRecord::is_unreachable) {
-            self.change_reach(id, |records| records.forget(id));
+    pub(super) fn assume_all_reachable(&mut self, base: &mut Base<'_>) {
+        for id in base.records.select(MemberRecord::is_unreachable) {
+            self.change_reach(base, id, |records| records.forget(id));
         }
     }
 
     /// Measures bad links again.
-    fn measure_again(&mut self, cx: &mut Context<'_>) {
-        let due = cx.now - self.timing.link_test_cooldown();
+    fn measure_again(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
+        let due = cx.now - base.timing.link_test_cooldown();
         // The fault may have ended during the last measurement, or that measurement was cut short.
-        let wanted = self.records.select(|record| {
+        let wanted = base.records.select(|record| {
             record.state.is_bad() && (record.link.answers() || record.state.measured() <= Some(due))
         });
         for id in wanted {
-            self.measure_own_link(cx, id);
+            self.measure_own_link(cx, base, id);
         }
     }
 
-    fn update_report(&mut self, cx: &Context<'_>) {
+    fn update_report(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
         if cx.now < self.reach.next_report || !cx.table.is_member() {
             return;
         }
 
         // Nobody has vouched for a silent subject, so the other members must hear of it without delay.
-        let subjects = self.watch.subjects.iter().copied();
-        let silent = subjects.filter(|id| self.records.get(*id).is_overdue()).collect();
+        let subjects = base.subjects.iter().copied();
+        let silent = subjects.filter(|id| base.records.get(*id).is_overdue()).collect();
         let lasting = cx.now - cx.config.period * REPORT_AFTER;
-        let bad = self.records.iter().filter_map(|(id, it)| Some((it.state.bad_since()?, id)));
+        let bad = base.records.iter().filter_map(|(id, it)| Some((it.state.bad_since()?, id)));
         let mut report = report(silent, bad.filter(|(since, _)| *since <= lasting).collect());
         if report.is_empty() {
-            report.extend(self.silent_reporter(cx));
+            report.extend(self.silent_reporter(cx, base));
         }
 
         if report != cx.table.own_attributes().unreachable {
             self.reach.next_report = cx.now + cx.config.period * REPORT_EVERY;
-            self.conclude(Conclusion::Report(report));
+            base.conclude(Conclusion::Report(report));
         }
     }
 
     /// A silent member that reports this node, and that no other node reports. It may have no observer on this side of the
     /// cut. All members ping a reported member, which can overload a slow link, so only a node without another report adds it.
-    fn silent_reporter(&self, cx: &Context<'_>) -> Option<MemberId> {
+    fn silent_reporter(&self, cx: &Context<'_>, base: &Base<'_>) -> Option<MemberId> {
         let own_report = &cx.table.own_attributes().unreachable;
         let is_wanted =
             |id| own_report.contains(&id) || !(self.reach.is_reported(id) || cx.has_congestion());
         let mut reporters = self.reach.reporters(cx.table.own_id());
-        reporters.find(|id| is_wanted(*id) && self.records.get(*id).is_overdue())
+        reporters.find(|id| is_wanted(*id) && base.records.get(*id).is_overdue())
     }
 
     /// The attributes of a member changed, or it is gone: its report may have changed.
-    pub(crate) fn follow_report(&mut self, cx: &Context<'_>, reporter: MemberId) {
+    pub(in crate::detector) fn follow_report(
+        &mut self,
+        cx: &Context<'_>,
+        base: &mut Base<'_>,
+        reporter: MemberId,
+    ) {
         let record = cx.table.get(reporter).filter(|record| record.is_live());
         let about = record.map_or(&[][..], |record| &record.attributes.unreachable);
         if about.is_empty() && self.reach.reports.is_empty() {
@@ -263,7 +292,7 @@ impl FailureDetector {
         if changed.contains(&own) && about.contains(&own) {
             self.sweep.note_report(cx.now);
         }
-        self.conclusions.extend(changed.into_iter().map(Conclusion::ReportersChanged));
+        base.conclusions.extend(changed.into_iter().map(Conclusion::ReportersChanged));
     }
 }
 

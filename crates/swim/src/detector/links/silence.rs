@@ -8,7 +8,7 @@
 //!
 //!   a peer reports a member, or a suspicion does not end ──> this node pings that member now and then
 //! ```
-//! A verdict needs a witness, and the rules in `lost_ping.rs` wait for one however long it takes. The rule here needs
+//! A verdict needs a witness, and the rules in `../observers/lost_ping.rs` wait for one however long it takes. The rule here needs
 //! no peer and is no verdict: it changes no member table.
 //!
 //! Most nodes do not normally ping a given member, and must first hear of its silence. That is why the guarantee of
@@ -17,7 +17,8 @@
 use headcount_state::sort::sort;
 use headcount_state::{MemberId, Standing, Time};
 
-use crate::detector::FailureDetector;
+use super::Links;
+use crate::detector::base::Base;
 use crate::detector::records::link_state::LinkState;
 use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::shared::context::Context;
@@ -41,198 +42,182 @@ const REPORTED_PINGED_BY: usize = 128;
 
 /// The search for further members that answer again after a heal.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Healing {
+pub(super) struct Healing {
     /// Pings that the acks of unreachable members have caused in this period.
     rechecks: usize,
     /// When a long silent member last answered.
     healed: Option<Time>,
 }
 
-impl FailureDetector {
+impl Links {
     /// The member itself has answered a ping, whatever its purpose.
-    pub(crate) fn member_answered(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        self.own.record_ack(cx.now, &self.timing);
-        self.remeasure_unreachable(cx, id);
-        let Some(record) = self.records.known_mut(id) else { return };
+    pub(in crate::detector) fn member_answered(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        id: MemberId,
+    ) {
+        self.remeasure_unreachable(cx, base, id);
+        let Some(record) = base.records.known_mut(id) else { return };
         if !record.is_overdue() {
             return record.state.acked();
         }
 
-        self.change_link(id, LinkState::acked);
+        self.change_link(base, id, LinkState::acked);
         self.healing.healed = Some(cx.now);
         // The network may have healed for other members too. Those not pinged in this period are next.
         if self.healing.rechecks < RECHECKS_MAX {
             self.healing.rechecks += RECHECKS_AFTER_ACK;
-            let due = cx.now + self.timing.detection_time - self.timing.period;
-            self.recheck(cx, due, RECHECKS_AFTER_ACK);
+            let due = cx.now + base.timing.detection_time - base.timing.period;
+            self.recheck(cx, base, due, RECHECKS_AFTER_ACK);
         }
     }
 
-    /// Once per period.
-    pub(crate) fn follow_silences(&mut self, cx: &mut Context<'_>, period: i64) {
+    /// Once per period. `suspects` are the suspected members, and since when they are.
+    pub(in crate::detector) fn follow_silences(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        period: i64,
+        suspects: &[(MemberId, Time)],
+    ) {
         self.healing.rechecks = 0;
-        // An isolated node shows all members as unreachable already, and `watch.rs` sends contact probes.
+        // An isolated node shows all members as unreachable already, and `../observers/watch.rs` sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
         if self.reach.is_alone() || !pings {
             return;
         }
-        self.mark_overdue(cx);
-        self.follow_cut_links(cx.now);
-        self.hasten_after_heal(cx);
-        self.recheck(cx, cx.now, RECHECKS_PER_PERIOD);
-        self.ping_reported(cx, period);
-        self.sweep_links(cx);
+        self.mark_overdue(cx, base);
+        self.follow_cut_links(base, cx.now);
+        self.hasten_after_heal(cx, base);
+        self.recheck(cx, base, cx.now, RECHECKS_PER_PERIOD);
+        self.ping_reported(cx, base, period, suspects);
+        self.sweep_links(cx, base);
     }
 
     /// A vouch may have ended the silence of a member behind a cut. Unless this node observes that member, no ping would
     /// then find the heal.
-    fn follow_cut_links(&mut self, now: Time) {
-        let forgotten = self.records.select(|record| {
+    fn follow_cut_links(&mut self, base: &mut Base<'_>, now: Time) {
+        let forgotten = base.records.select(|record| {
             let state = &record.state;
             state.is_cut() && !state.has_silence() && record.link.acked < state.measured()
         });
         for id in forgotten
             .into_iter()
-            .filter(|id| !self.watch.subjects.contains(id) && !self.measurements.is_open(*id))
+            .filter(|id| !base.subjects.contains(id) && !self.measurements.is_open(*id))
         {
-            self.records.await_ack(now, id);
+            base.records.await_ack(now, id);
         }
     }
 
     /// Makes all long silent members due just after a heal. Otherwise each lost ping would cost a detection time.
-    fn hasten_after_heal(&mut self, cx: &Context<'_>) {
-        if self.healing.healed < Some(cx.now - self.timing.period * HASTY_PERIODS)
-            || self.spares_network(cx)
+    fn hasten_after_heal(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
+        if self.healing.healed < Some(cx.now - base.timing.period * HASTY_PERIODS)
+            || self.spares_network(cx, base.timing)
         {
             return;
         }
-        for (_, record) in self.records.iter_mut() {
+        for (_, record) in base.records.iter_mut() {
             if record.is_overdue() && record.state.next_ping() > Some(cx.now) {
                 record.state.schedule_ping(cx.now);
             }
         }
     }
 
-    fn mark_overdue(&mut self, cx: &Context<'_>) {
+    fn mark_overdue(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
         let mut overdue = Vec::new();
-        for (id, record) in self.records.iter_mut() {
-            if !record.state.count_period(cx.now, &self.timing) {
+        for (id, record) in base.records.iter_mut() {
+            if !record.state.count_period(cx.now, base.timing) {
                 continue;
             }
             // A sweep finds many members at once. If their pings stayed together, a heal would be found late.
             if record.state.is_swept() {
                 let periods =
-                    self.timing.detection_time.div_duration_f64(self.timing.period) as u32;
-                let delay = self.timing.period * (overdue.len() as u32 % periods.max(1));
+                    base.timing.detection_time.div_duration_f64(base.timing.period) as u32;
+                let delay = base.timing.period * (overdue.len() as u32 % periods.max(1));
                 record.state.schedule_ping(cx.now + delay);
             }
             overdue.push(id);
         }
 
         for id in overdue {
-            self.change_link(id, LinkState::become_overdue);
+            self.change_link(base, id, LinkState::become_overdue);
         }
     }
 
     /// Pings up to `count` silent members that are due by this time, the most overdue first.
-    pub(crate) fn recheck(&mut self, cx: &mut Context<'_>, due: Time, count: usize) {
-        let silent = self.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
+    pub(super) fn recheck(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        due: Time,
+        count: usize,
+    ) {
+        let silent = base.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
         let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
         sort(&mut silent);
 
         for (_, id) in silent.into_iter().take(count) {
-            let record = self.records.entry(id);
+            let record = base.records.entry(id);
             let is_overdue = record.is_overdue();
             // Any wait shorter than a period makes the member due at the next periodic check. With a full period, timer
             // jitter could make it miss that check.
-            let wait = if is_overdue { self.timing.detection_time } else { self.timing.floor() };
+            let wait = if is_overdue { base.timing.detection_time } else { base.timing.floor() };
             record.state.schedule_ping(cx.now + wait);
 
             let end_of_wait =
-                record.state.silent_since().map(|since| since + self.timing.unreachable());
+                record.state.silent_since().map(|since| since + base.timing.unreachable());
             let is_deciding = !is_overdue
                 && due <= cx.now
-                && end_of_wait < Some(cx.now + self.timing.detection_time);
+                && end_of_wait < Some(cx.now + base.timing.detection_time);
             let is_swept = record.state.is_swept();
             // The observers of a reported member investigate it already. If all members did, a member that half of
             // them reach would be tested without end.
             let is_left_to_others =
-                (is_swept || self.reach.is_reported(id)) && !self.watch.subjects.contains(&id);
+                (is_swept || self.reach.is_reported(id)) && !base.subjects.contains(&id);
 
             if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
                 for _ in 0..DECIDING_RECHECKS {
-                    self.base().ping_subject(cx, id, Purpose::DecidingRecheck);
+                    base.ping_subject(cx, id, Purpose::DecidingRecheck);
                 }
             } else if !is_overdue && !is_left_to_others && cx.table.is_member() {
-                self.base().ping_also(cx, vec![id]);
+                base.ping_also(cx, vec![id]);
             } else if !cx.pings.awaits(id) {
-                self.base().ping_subject(cx, id, Purpose::Recheck);
+                base.ping_subject(cx, id, Purpose::Recheck);
             }
         }
     }
 
     /// Pings the members that peers report as unreachable, and suspects without a verdict. Each node has its own
     /// period for that, and a longer interval in a large cluster. A member that answers is pinged every second time.
-    fn ping_reported(&mut self, cx: &mut Context<'_>, period: i64) {
+    fn ping_reported(
+        &mut self,
+        cx: &mut Context<'_>,
+        base: &mut Base<'_>,
+        period: i64,
+        suspects: &[(MemberId, Time)],
+    ) {
         let own = cx.table.own_id();
-        let lasting = self.timing.detection_time * 2;
-        let interval = lasting.div_duration_f64(self.timing.period) as u64
+        let lasting = base.timing.detection_time * 2;
+        let interval = lasting.div_duration_f64(base.timing.period) as u64
             * cx.table.live_len().div_ceil(REPORTED_PINGED_BY).max(1) as u64;
         let is_turn = |id: &MemberId| {
             let offset = own.as_u64() ^ id.as_u64();
             offset.wrapping_add_signed(period).is_multiple_of(interval)
         };
 
-        let is_lasting =
-            |id: &MemberId| self.suspicions.since(*id).is_some_and(|at| at + lasting <= cx.now);
-        let unconfirmed =
-            self.reach.reported().chain(self.suspicions.suspects().filter(is_lasting));
+        let lasting_suspects = suspects.iter().filter(|(_, since)| *since + lasting <= cx.now);
+        let unconfirmed = self.reach.reported().chain(lasting_suspects.map(|(id, _)| *id));
         let is_new = |id: &MemberId| {
             cx.table.is_peer(*id)
-                && !self.records.state(*id).has_silence()
-                && self.records.link(*id).acked.is_none_or(|at| at + lasting * 3 / 2 <= cx.now)
-                && !self.is_unreachable(*id)
+                && !base.records.state(*id).has_silence()
+                && base.records.link(*id).acked.is_none_or(|at| at + lasting * 3 / 2 <= cx.now)
+                && !self.is_unreachable(base.records, *id)
         };
 
         let due = unconfirmed.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);
         for id in due.collect::<Vec<MemberId>>() {
-            self.base().ping_subject(cx, id, Purpose::Recheck);
+            base.ping_subject(cx, id, Purpose::Recheck);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::shared::fixture::{START, after, bodies, id, shared_state};
-
-    /// Member 1 is silent from second 0, and this node runs in the given seconds. Returns the seconds in which it
-    /// pings the member, and the first one in which the member is unreachable.
-    fn follow(seconds: std::ops::Range<u64>, vouch_at: Option<u64>) -> (Vec<u64>, Option<u64>) {
-        let mut shared = shared_state(3);
-        let mut detector = FailureDetector::new(&shared.config, START);
-        detector.base().expect_answer(&shared.at(START), id(1));
-        let (mut pinged, mut unreachable) = (Vec::new(), None);
-        for second in seconds {
-            if vouch_at == Some(second) {
-                detector.records.vouched(id(1));
-            }
-            shared.pings.clear();
-            detector.follow_silences(&mut shared.at(after(second * 1_000)), second as i64);
-            pinged.extend(bodies(&mut shared).iter().map(|_| second));
-            unreachable = unreachable.or(detector.is_unreachable(id(1)).then_some(second));
-        }
-        (pinged, unreachable)
-    }
-
-    #[test]
-    fn a_vouch_ends_the_pings_to_a_silent_member_only_until_it_is_unreachable() {
-        assert_eq!(follow(0..25, Some(7)), (vec![5, 6], None));
-        assert_eq!(follow(0..25, Some(15)), ((5..=13).chain([18, 23]).collect(), Some(13)));
-    }
-
-    #[test]
-    fn a_node_that_was_paused_pings_three_times_before_a_member_is_unreachable() {
-        assert_eq!(follow(60..65, None), (vec![60, 61, 62, 63], Some(63)));
     }
 }

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-use crate::detector::FailureDetector;
+use super::Links;
+use crate::detector::base::Base;
 use crate::detector::records::Records;
+use crate::detector::timing::Timing;
 use crate::shared::context::Context;
 use crate::shared::pings::Purpose;
 
@@ -27,7 +29,7 @@ const MEMBERS_PER_INTERVAL: usize = 128;
 const MERGE_PERIODS: u32 = 30;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sweep {
+pub(super) struct Sweep {
     /// When the latest sweep began.
     began: Option<Time>,
     /// The members that it has yet to ping.
@@ -40,7 +42,7 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    pub(crate) fn note_report(&mut self, now: Time) {
+    pub(super) fn note_report(&mut self, now: Time) {
         self.reported = Some(now);
     }
 
@@ -85,36 +87,36 @@ impl Sweep {
     }
 }
 
-impl FailureDetector {
+impl Links {
     /// Once per period.
-    pub(crate) fn sweep_links(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn sweep_links(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
         self.sweep.count_members(cx.now, cx.table.live_len());
 
-        let has_bad_link = || self.records.iter().any(|(_, record)| record.state.is_bad());
+        let has_bad_link = || base.records.iter().any(|(_, record)| record.state.is_bad());
         if !self.reach.is_reported(cx.table.own_id()) && !has_bad_link() {
             // If all nodes resumed their sweeps after a congestion, they would fill the queue again.
             return self.sweep.cancel();
         }
-        if self.spares_network(cx) || !self.may_accuse(cx) {
+        if self.spares_network(cx, base.timing) || !base.may_accuse(cx) {
             return;
         }
 
-        if self.sweep.is_due(cx.now, self.timing.period, &self.records) {
-            self.sweep.begin(cx, &self.watch.subjects);
+        if self.sweep.is_due(cx.now, base.timing.period, base.records) {
+            self.sweep.begin(cx, base.subjects);
         }
         for id in self.sweep.next_batch() {
-            if !cx.table.is_peer(id) || self.is_unreachable(id) {
+            if !cx.table.is_peer(id) || self.is_unreachable(base.records, id) {
                 continue;
             }
-            if !self.records.state(id).has_silence() {
-                self.base().ping_subject(cx, id, Purpose::Recheck);
+            if !base.records.state(id).has_silence() {
+                base.ping_subject(cx, id, Purpose::Recheck);
             }
-            self.records.entry(id).state.swept();
+            base.records.entry(id).state.swept();
         }
     }
 
-    /// Whether sweeps and the rules of `neighbor.rs` must wait: this node is congested, or a partition has just healed.
-    pub(crate) fn spares_network(&self, cx: &Context<'_>) -> bool {
-        cx.has_congestion() || self.sweep.follows_merge(cx.now, self.timing.period)
+    /// Whether sweeps and the rules of `../observers/neighbor.rs` must wait: this node is congested, or a partition has just healed.
+    pub(in crate::detector) fn spares_network(&self, cx: &Context<'_>, timing: &Timing) -> bool {
+        cx.has_congestion() || self.sweep.follows_merge(cx.now, timing.period)
     }
 }

@@ -93,7 +93,7 @@ impl FailureDetector {
         if accuser.is_some_and(|id| self.is_unreachable(id))
             && self.watch.subjects.contains(&subject)
             && !self.is_unreachable(subject)
-            && !self.spares_network(cx)
+            && !self.links.spares_network(cx, &self.timing)
             && let Some(address) = cx.table.peer_address(subject)
         {
             // Every datagram to a suspect carries its suspicion.
@@ -123,7 +123,7 @@ impl FailureDetector {
         if needs_search
             && stage == Stage::Rest
             && self.records.get(subject).is_unreachable()
-            && !self.spares_network(cx)
+            && !self.links.spares_network(cx, &self.timing)
         {
             let mut excluded = self.records.select(MemberRecord::is_unreachable);
             excluded.extend(chosen.iter().chain(&known));

@@ -13,7 +13,7 @@
 //! ```
 //! One ack of the member itself ends any silence. Another member's vouch ends only a `Waiting` one. A silence is overdue
 //! at once (`await_ack`) after this node was isolated, after an unreachable member has changed its address, and on a cut
-//! link that nothing else would ping. `observers/silence.rs` sends the pings.
+//! link that nothing else would ping. `../links/silence.rs` sends the pings.
 //!
 //! # Quality
 //! ```text
@@ -21,7 +21,7 @@
 //!     ^                                                         │
 //!     └───────── enough_acks, or measurement_passed ────────────┘
 //! ```
-//! A measurement (`observers/measurement.rs`) sends ten pings, and passes with five acks. A link is measured in a link
+//! A measurement (`../links/measurement.rs`) sends ten pings, and passes with five acks. A link is measured in a link
 //! test, and if others vouch for a member that misses this node's pings. The link is *to blame* if no ack arrived or
 //! this node's other links work, unless congestion explains the loss.
 //!
@@ -31,7 +31,7 @@
 //!
 //! # Outside this type
 //! The state is dropped if the member restarts or is no longer live, and if the detector settings change. A node that has
-//! been isolated for D shows all members as unreachable, whatever their links' states (`reach.rs`).
+//! been isolated for D shows all members as unreachable, whatever their links' states (`../links/reach.rs`).
 
 use headcount_state::Time;
 

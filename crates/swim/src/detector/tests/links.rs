@@ -5,6 +5,7 @@ use std::sync::Arc;
 use headcount_state::{Attributes, AttributesVersion, Life};
 
 use super::*;
+use crate::detector::links::is_behind_full_queue;
 use crate::shared::fixture::{after, attributes, congest};
 
 fn start_link_test(cluster: &mut Cluster) {
@@ -113,7 +114,7 @@ fn congestion_explains_a_bad_link_only_if_a_fifth_of_the_pings_to_others_are_los
         }
         (0..10).for_each(|ping| cluster.detector.own.record_ping(id(2), ping >= lost_of_ten));
         let cx = cluster.shared.at(after(5_000));
-        assert_eq!(cluster.detector.is_behind_full_queue(&cx, id(SUBJECT)), explains);
+        assert_eq!(is_behind_full_queue(&cx, &cluster.detector.own, id(SUBJECT)), explains);
     }
 }
 
@@ -123,7 +124,8 @@ fn late_acks_through_a_tunnel_count_only_if_no_datagram_passes() {
         let mut cluster = measured(|_| false, 5);
         for ping in 0..late + by_datagram {
             let is_late = ping < late;
-            cluster.detector.measurement_acked(id(SUBJECT), after(ping * 500), is_late, is_late);
+            let (links, mut base) = cluster.detector.lend_links();
+            links.measurement_acked(&mut base, id(SUBJECT), after(ping * 500), is_late, is_late);
         }
         cluster.run_until(after(10_000));
         assert_eq!(

@@ -9,7 +9,7 @@ use super::own_history::OwnHistory;
 use super::records::Records;
 use super::timing::Timing;
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::{Observation, Purpose};
 
 /// All that a part may use of the detector, for one call. No part is in it, so no part can reach another.
 pub(super) struct Base<'a> {
@@ -32,10 +32,15 @@ impl Base<'_> {
     }
 
     /// Pings a member with the timeout of its link.
-    pub(super) fn ping_subject(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
+    pub(super) fn ping_subject(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: MemberId,
+        purpose: Observation,
+    ) {
         let timeout = match purpose {
             // These measure this node's own links, whatever the port says.
-            Purpose::Backoff | Purpose::ContactProbe => {
+            Observation::Rejoin | Observation::ContactProbe => {
                 self.records.answer_time(cx, self.timing, id)
             }
             _ if self.records.link(id).refuses() => {
@@ -51,7 +56,7 @@ impl Base<'_> {
         &mut self,
         cx: &mut Context<'_>,
         id: MemberId,
-        purpose: Purpose,
+        purpose: Observation,
     ) {
         let timeout = self.records.link(id).short_timeout(self.timing);
         self.ping_within(cx, id, purpose, timeout);
@@ -61,7 +66,7 @@ impl Base<'_> {
     pub(super) fn ping_also(&mut self, cx: &mut Context<'_>, members: Vec<MemberId>) {
         for id in members {
             if !self.records.get(id).has_inquiry() && !cx.pings.awaits(id) {
-                self.ping_subject(cx, id, Purpose::Watch);
+                self.ping_subject(cx, id, Observation::Watch);
             }
         }
     }
@@ -70,11 +75,11 @@ impl Base<'_> {
         &mut self,
         cx: &mut Context<'_>,
         id: MemberId,
-        purpose: Purpose,
+        purpose: Observation,
         timeout: Duration,
     ) {
         // A late ack still counts: the member may have stalled, or the timeout must adapt to a slower link.
-        let sent = cx.ping(id, purpose, timeout, self.timing.detection_time);
+        let sent = cx.ping(id, Purpose::Observation(purpose), timeout, self.timing.detection_time);
         cx.stats.probes += u64::from(sent);
         self.expect_answer(cx, id);
     }

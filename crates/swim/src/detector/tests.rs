@@ -20,7 +20,7 @@ use crate::shared::SharedState;
 use crate::shared::context::Context;
 use crate::shared::fixture::{START, claim, id, life, shared_state};
 use crate::shared::outbox::Outgoing;
-use crate::shared::pings::{Ack, Ping, Purpose, Via};
+use crate::shared::pings::{Ack, Observation, Ping, Purpose, Via};
 
 const SEC: Duration = Duration::from_secs(1);
 
@@ -159,7 +159,9 @@ impl Cluster {
 
     /// The scheduled ping to the subject.
     fn ping_subject(&mut self) {
-        self.detect(|detector, cx| detector.base().ping_subject(cx, id(SUBJECT), Purpose::Watch));
+        self.detect(|detector, cx| {
+            detector.base().ping_subject(cx, id(SUBJECT), Observation::Watch)
+        });
     }
 
     fn verdicts(&self) -> Vec<(Status, Option<Reason>)> {
@@ -210,7 +212,9 @@ fn two_members_that_see_the_port_refuse_fail_it_at_once() {
         let mut cluster = Cluster::new(9);
         cluster.detector.records.entry(id(SUBJECT)).link.port.answered();
         cluster.opinion = opinion(Finding::Confirm, others_refused);
-        cluster.detect(|detector, cx| detector.ping_by_stream(cx, id(SUBJECT), Purpose::Evidence));
+        cluster.detect(|detector, cx| {
+            detector.ping_by_stream(cx, id(SUBJECT), Purpose::Observation(Observation::Evidence))
+        });
         let nonce = cluster.shared.pings.nonces().next().expect("the stream's ping");
         cluster.detect(|detector, cx| detector.stream_refused(cx, nonce));
         cluster.run_until(START + SEC);

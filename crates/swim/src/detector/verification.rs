@@ -22,7 +22,7 @@ use super::records::Inquiry;
 use super::records::verification::{Length, PINGS, Verification};
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
-use crate::shared::pings::{Purpose, Via};
+use crate::shared::pings::{Observation, Purpose, Via};
 
 /// Relays that are asked after the first ping was lost.
 const RELAYS: usize = 2;
@@ -127,7 +127,7 @@ impl FailureDetector {
             let relays = open.uses_relays();
             self.ping_to_verify(cx, subject, relays);
             if observers && !relays {
-                self.ping_by_stream(cx, subject, Purpose::Evidence);
+                self.ping_by_stream(cx, subject, Purpose::Observation(Observation::Evidence));
             }
             return Some(cx.now + wait);
         }

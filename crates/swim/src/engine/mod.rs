@@ -299,16 +299,7 @@ impl Engine {
                     }
                 }
                 Purpose::Relay(_, false) | Purpose::Leave | Purpose::Lease => {}
-                Purpose::Watch
-                | Purpose::Again(_)
-                | Purpose::Evidence
-                | Purpose::Query
-                | Purpose::ContactProbe
-                | Purpose::Recheck
-                | Purpose::DecidingRecheck
-                | Purpose::StreamCheck
-                | Purpose::LinkTest
-                | Purpose::Backoff
+                Purpose::Observation(_)
                 | Purpose::Probe
                 | Purpose::Verify
                 | Purpose::NameConflict => {

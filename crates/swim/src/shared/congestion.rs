@@ -31,7 +31,7 @@ use headcount_wire::{Body, Finding};
 use crate::lifecycle::make_room;
 use crate::shared::context::Context;
 use crate::shared::outbox::Outgoing;
-use crate::shared::pings::{Ping, Purpose};
+use crate::shared::pings::{LinkPing, Observation, Ping, Purpose};
 
 /// At most this many paths and pings are remembered. The oldest make room.
 const PATHS_MAX: usize = 128;
@@ -278,17 +278,12 @@ impl Context<'_> {
         let Some(path) = self.congestion.paths.get(&ping.id) else { return true };
         let is_probe = match ping.purpose {
             // These pings measure a loss rate, and a withheld ping would count as lost.
-            Purpose::LinkTest | Purpose::Backoff => false,
+            Purpose::Observation(
+                Observation::Links(LinkPing::Measurement) | Observation::Rejoin,
+            ) => false,
             // Already paid for.
-            Purpose::DecidingRecheck => false,
-            Purpose::Verify | Purpose::Relay(..) => true,
-            Purpose::Watch
-            | Purpose::Again(_)
-            | Purpose::Evidence
-            | Purpose::Query
-            | Purpose::ContactProbe
-            | Purpose::Recheck
-            | Purpose::StreamCheck => true,
+            Purpose::Observation(Observation::Links(LinkPing::DecidingRecheck)) => false,
+            Purpose::Observation(_) | Purpose::Verify | Purpose::Relay(..) => true,
             Purpose::Probe
             | Purpose::NameConflict
             | Purpose::Size(_)

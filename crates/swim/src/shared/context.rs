@@ -215,6 +215,7 @@ mod tests {
         START, address, after, attributes, claim, due_ms, id, life, opened, set_status,
         shared_state,
     };
+    use crate::shared::pings::Observation;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -249,12 +250,12 @@ mod tests {
     fn a_ping_to_a_member_that_is_probably_dead_carries_only_urgent_gossip() {
         let mut shared = shared_state(3);
         set_status(&mut shared, 2, Status::Suspect);
-        let is_urgent_only = [(1, Purpose::Watch), (1, Purpose::Verify), (2, Purpose::Watch)].map(
-            |(peer, purpose)| {
+        let watch = Purpose::Observation(Observation::Watch);
+        let is_urgent_only =
+            [(1, watch), (1, Purpose::Verify), (2, watch)].map(|(peer, purpose)| {
                 shared.at(START).ping(id(peer), purpose, SECOND, SECOND);
                 shared.outbox.pop().unwrap().is_urgent_only
-            },
-        );
+            });
         assert_eq!(is_urgent_only, [false, true, true]);
     }
 

@@ -29,26 +29,8 @@ const RELAYED_MAX: usize = PINGS_MAX / 2;
 pub(crate) enum Purpose {
     /// `swim` and `lifeguard`: the probe of this protocol period.
     Probe,
-    /// `observers`: a scheduled probe. Silence opens an investigation.
-    Watch,
-    /// The second scheduled probe, after one sent at this time was lost.
-    Again(Time),
-    /// Evidence for an investigation or a will, which is judged at its own time.
-    Evidence,
-    /// Evidence for the query of another member.
-    Query,
-    /// This node has heard nobody for a while.
-    ContactProbe,
-    /// The member has long been silent, or others report that. Silence opens no investigation.
-    Recheck,
-    /// A recheck during congestion that decides whether the member becomes unreachable. It is never withheld.
-    DecidingRecheck,
-    /// Over a stream, to learn whether the member accepts streams.
-    StreamCheck,
-    /// One ping of a link test.
-    LinkTest,
-    /// This node is in rejoin back-off and measures its own links.
-    Backoff,
+    /// A ping of the detector `observers`, which excuses its pings when it stops judging.
+    Observation(Observation),
     /// A claim that the member is dead is being verified.
     Verify,
     /// This process is displaced and checks whether the owner of its name is alive.
@@ -63,27 +45,36 @@ pub(crate) enum Purpose {
     Leave,
 }
 
-impl Purpose {
-    /// Whether it belongs to the detector `observers`, which excuses its pings when it stops judging.
-    pub(crate) fn is_observation(self) -> bool {
-        use Purpose::{
-            Again, Backoff, ContactProbe, DecidingRecheck, Evidence, LinkTest, Query, Recheck,
-            StreamCheck, Watch,
-        };
-        matches!(
-            self,
-            Watch
-                | Again(_)
-                | Evidence
-                | Query
-                | ContactProbe
-                | Recheck
-                | DecidingRecheck
-                | StreamCheck
-                | LinkTest
-                | Backoff
-        )
-    }
+/// What the detector `observers` wants to learn from a ping.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Observation {
+    /// A scheduled probe. Silence opens an investigation.
+    Watch,
+    /// The second scheduled probe, after one sent at this time was lost.
+    Again(Time),
+    /// Evidence for an investigation or a will, which is judged at its own time.
+    Evidence,
+    /// Evidence for the query of another member.
+    Query,
+    /// This node has heard nobody for a while.
+    ContactProbe,
+    /// Over a stream, to learn whether the member accepts streams.
+    StreamCheck,
+    /// A ping of the part `links`.
+    Links(LinkPing),
+    /// A ping of the part `rejoin`: this node is in back-off, and measures its own links.
+    Rejoin,
+}
+
+/// Why the detector's part `links` pings a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LinkPing {
+    /// The member has long been silent, or others report that. Silence opens no investigation.
+    Recheck,
+    /// A recheck during congestion that decides whether the member becomes unreachable. It is never withheld.
+    DecidingRecheck,
+    /// One ping of a measurement.
+    Measurement,
 }
 
 /// The sender of a ping-req.
@@ -243,7 +234,9 @@ impl PendingPings {
 
     /// Whether the detector `observers` waits for an ack of `id` that is not late yet.
     pub(crate) fn awaits(&self, id: MemberId) -> bool {
-        let awaited = |p: &Pending| p.ping.id == id && !p.late && p.ping.purpose.is_observation();
+        let awaited = |p: &Pending| {
+            p.ping.id == id && !p.late && matches!(p.ping.purpose, Purpose::Observation(_))
+        };
         self.pending.iter().any(awaited)
     }
 
@@ -263,8 +256,9 @@ impl PendingPings {
 
     /// The pending pings of the detector `observers` are not reported as late. Their acks still count.
     pub(crate) fn excuse_observations(&mut self, now: Time) {
-        let observation =
-            |(_, pending): (&u32, &Pending)| pending.ping.purpose.is_observation() && !pending.late;
+        let observation = |(_, pending): (&u32, &Pending)| {
+            matches!(pending.ping.purpose, Purpose::Observation(_)) && !pending.late
+        };
         let nonces = self.nonces.iter().zip(&self.pending).filter(|it| observation(*it));
         for nonce in nonces.map(|(nonce, _)| *nonce).collect::<Vec<u32>>() {
             if let Some(pending) = self.remove(nonce) {
@@ -332,7 +326,7 @@ mod tests {
             sent: Time::ZERO,
             timeout: 10 * MS,
             patience: 20 * MS,
-            purpose: Purpose::Watch,
+            purpose: Purpose::Observation(Observation::Watch),
             by_stream: false,
         }
     }

@@ -32,7 +32,7 @@ use crate::detector::records::link_state::{LinkFault, LinkState};
 use crate::detector::timing::OWN_LOSS_MAX;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::{LinkPing, Observation};
 use crate::timers::{Timer, Timers};
 
 /// The most links that one node measures at once.
@@ -281,7 +281,7 @@ impl Links {
         let live = cx.table.live_life(subject);
         let measurement = self.measurements.open.get_mut(&subject)?;
         match measurement.advance(cx.now, live, cx.config.period, base.timing.detection_time) {
-            Step::Ping => base.ping_subject(cx, subject, Purpose::LinkTest),
+            Step::Ping => base.ping_subject(cx, subject, Observation::Links(LinkPing::Measurement)),
             Step::Wait => {}
             Step::Finish { acks } => {
                 let measurement = self.measurements.open.remove(&subject)?;

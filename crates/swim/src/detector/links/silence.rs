@@ -22,7 +22,7 @@ use crate::detector::base::Base;
 use crate::detector::records::link_state::LinkState;
 use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::{LinkPing, Observation};
 
 /// Pings per period in the last detection time of a silence, while congestion control withholds the investigation's
 /// pings, queries and streams. A silence is evidence only if pings are sent.
@@ -178,12 +178,12 @@ impl Links {
 
             if is_deciding && cx.pay_for_deciding_rechecks(id, DECIDING_RECHECKS) {
                 for _ in 0..DECIDING_RECHECKS {
-                    base.ping_subject(cx, id, Purpose::DecidingRecheck);
+                    base.ping_subject(cx, id, Observation::Links(LinkPing::DecidingRecheck));
                 }
             } else if !is_overdue && !is_left_to_others && cx.table.is_member() {
                 base.ping_also(cx, vec![id]);
             } else if !cx.pings.awaits(id) {
-                base.ping_subject(cx, id, Purpose::Recheck);
+                base.ping_subject(cx, id, Observation::Links(LinkPing::Recheck));
             }
         }
     }
@@ -217,7 +217,7 @@ impl Links {
 
         let due = unconfirmed.filter(is_turn).filter(is_new).take(RECHECKS_PER_PERIOD);
         for id in due.collect::<Vec<MemberId>>() {
-            base.ping_subject(cx, id, Purpose::Recheck);
+            base.ping_subject(cx, id, Observation::Links(LinkPing::Recheck));
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::detector::base::Base;
 use crate::detector::records::Records;
 use crate::detector::timing::Timing;
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::{LinkPing, Observation};
 
 const PINGS_PER_PERIOD: usize = 16;
 
@@ -109,7 +109,7 @@ impl Links {
                 continue;
             }
             if !base.records.state(id).has_silence() {
-                base.ping_subject(cx, id, Purpose::Recheck);
+                base.ping_subject(cx, id, Observation::Links(LinkPing::Recheck));
             }
             base.records.entry(id).state.swept();
         }

@@ -18,7 +18,7 @@ use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
 use crate::detector::records::investigation::evidence;
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::{Observation, Purpose};
 
 impl FailureDetector {
     /// Once per period: this node keeps the wills of these members.
@@ -33,14 +33,14 @@ impl FailureDetector {
         self.wills_kept(cx.now, std::iter::once(id));
         let link = &mut self.records.entry(id).link;
         if !link.port.is_open() && link.may_check_stream(cx.now, self.timing.period) {
-            self.ping_by_stream(cx, id, Purpose::StreamCheck);
+            self.ping_by_stream(cx, id, Purpose::Observation(Observation::StreamCheck));
         }
     }
 
     /// The stream of a will has ended in order. An ack ends the port probe. A lost ping opens no investigation: a proxy
     /// ends many streams at once, and on a lossy network each further investigation is a chance to be wrong.
     pub(crate) fn will_ended(&mut self, cx: &mut Context<'_>, id: MemberId) {
-        self.base().ping_subject(cx, id, Purpose::Evidence);
+        self.base().ping_subject(cx, id, Observation::Evidence);
     }
 
     /// Both ports have refused since. Returns the claim of the failure, unless this node's condition is not normal.

@@ -26,7 +26,7 @@ use crate::detector::records::LastQuery;
 use crate::detector::timing::REACH;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::Observation;
 use crate::stats::Stats;
 use crate::timers::{Timer, Timers};
 
@@ -163,7 +163,7 @@ impl FailureDetector {
         // If UDP is blocked here, a lost datagram says nothing about the subject.
         let may_lack_udp = by_tunnel || self.records.link(id).needed_stream();
         if may_lack_udp && !refused && !cx.needs_stream(id) {
-            self.try_port(cx, id, Purpose::Evidence);
+            self.try_port(cx, id, Observation::Evidence);
         }
         if self.queries.join(id, sender, cx.stats) {
             return;
@@ -180,10 +180,10 @@ impl FailureDetector {
         let query = OpenQuery { life, senders: vec![sender], second_ping_until };
         self.queries.open(id, query, due, cx.stats);
         if refused {
-            self.base().ping_with_short_timeout(cx, id, Purpose::Query);
-            self.try_port(cx, id, Purpose::Query);
+            self.base().ping_with_short_timeout(cx, id, Observation::Query);
+            self.try_port(cx, id, Observation::Query);
         } else {
-            self.base().ping_subject(cx, id, Purpose::Query);
+            self.base().ping_subject(cx, id, Observation::Query);
         }
     }
 
@@ -199,7 +199,7 @@ impl FailureDetector {
     pub(crate) fn queries_due(&mut self, cx: &mut Context<'_>) {
         while let Some((id, mut query)) = self.queries.open.pop_due(cx.now) {
             if let Some(due) = query.second_ping_until.take() {
-                self.base().ping_with_short_timeout(cx, id, Purpose::Query);
+                self.base().ping_with_short_timeout(cx, id, Observation::Query);
                 self.queries.open(id, query, due, cx.stats);
                 continue;
             }

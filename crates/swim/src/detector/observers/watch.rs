@@ -20,7 +20,7 @@ use crate::config::{Config, OBSERVERS};
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
 use crate::shared::context::Context;
-use crate::shared::pings::{Ping, Purpose};
+use crate::shared::pings::{Observation, Ping, Purpose};
 use crate::shared::streams::PROBES_MAX;
 use crate::timers::Timer;
 
@@ -99,7 +99,7 @@ impl FailureDetector {
 
         if cx.table.is_member() {
             if let Some(subject) = self.watch.subject(period) {
-                self.base().ping_subject(cx, subject, Purpose::Watch);
+                self.base().ping_subject(cx, subject, Observation::Watch);
             }
             self.check_streams(cx);
             self.search(cx);
@@ -118,7 +118,9 @@ impl FailureDetector {
             return;
         }
         let (timeout, patience) = (self.answer_time(cx, id), self.timing.detection_time);
-        let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else { return };
+        let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else {
+            return;
+        };
         let Some(nonce) = cx.register_ping(Ping { by_stream: true, ..ping }) else { return };
         cx.stats.probes += 1;
         if !cx.streams.open_probe(nonce, ping.target(), ping.address) {
@@ -128,10 +130,10 @@ impl FailureDetector {
 
     /// Pings a silent member by stream. One that never answered gets few streams, because a stranger may
     /// have invented it to direct them at somebody.
-    pub(super) fn try_port(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Purpose) {
+    pub(super) fn try_port(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Observation) {
         let link = &mut self.records.entry(id).link;
         if link.acked.is_some() || link.may_check_stream(cx.now, self.timing.period) {
-            self.ping_by_stream(cx, id, purpose);
+            self.ping_by_stream(cx, id, Purpose::Observation(purpose));
         }
     }
 
@@ -171,7 +173,7 @@ impl FailureDetector {
             }
             all = false;
             if link.may_check_stream(cx.now, self.timing.period) {
-                self.ping_by_stream(cx, id, Purpose::StreamCheck);
+                self.ping_by_stream(cx, id, Purpose::Observation(Observation::StreamCheck));
                 opened += 1;
             }
             if opened == STREAM_CHECKS_PER_PERIOD {
@@ -241,7 +243,7 @@ impl FailureDetector {
         let last = last.or_else(|| cx.peers.next_probe(cx.rng));
         for id in last.into_iter().chain(cx.peers.next_probe(cx.rng)) {
             if !cx.pings.awaits(id) {
-                self.base().ping_subject(cx, id, Purpose::ContactProbe);
+                self.base().ping_subject(cx, id, Observation::ContactProbe);
             }
         }
     }

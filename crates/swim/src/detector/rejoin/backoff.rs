@@ -23,7 +23,7 @@ use crate::detector::conclusion::Conclusion;
 use crate::detector::timing::OWN_LOSS_MAX;
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::Context;
-use crate::shared::pings::Purpose;
+use crate::shared::pings::Observation;
 use crate::timers::{Timer, Timers};
 
 /// How long a lossy link must be good again. Each recent outage adds as much, because such a link may come and go.
@@ -162,7 +162,7 @@ impl Rejoin {
             ask_for_pings(cx, base.timing, 1);
         }
         if let Some(id) = next {
-            base.ping_subject(cx, id, Purpose::Backoff);
+            base.ping_subject(cx, id, Observation::Rejoin);
         }
     }
 }

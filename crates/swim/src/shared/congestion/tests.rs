@@ -185,21 +185,27 @@ fn acks_vouches_and_keys_are_never_withheld_but_carry_no_gossip() {
 
 #[test]
 fn only_probes_that_repeat_an_unanswered_ping_within_five_periods_are_withheld() {
-    use Purpose::{Backoff, DecidingRecheck, Lease, LinkTest, Verify, Watch};
+    let [watch, measurement, rejoin, deciding] = [
+        Observation::Watch,
+        Observation::Links(LinkPing::Measurement),
+        Observation::Rejoin,
+        Observation::Links(LinkPing::DecidingRecheck),
+    ]
+    .map(Purpose::Observation);
     let ping = |shared: &mut SharedState, purpose, ms| {
         shared.at(after(ms)).ping(id(1), purpose, Duration::ZERO, Duration::ZERO)
     };
     let mut shared = congested();
-    assert_eq!((0..99).filter(|_| ping(&mut shared, Watch, 9_999)).count(), 15);
+    assert_eq!((0..99).filter(|_| ping(&mut shared, watch, 9_999)).count(), 15);
     assert_eq!(shared.pings.len(), 15, "a withheld ping cannot time out");
-    assert!(!ping(&mut shared, Verify, 9_999));
+    assert!(!ping(&mut shared, Purpose::Verify, 9_999));
     assert_eq!(
-        [LinkTest, Backoff, DecidingRecheck, Lease].map(|it| ping(&mut shared, it, 9_999)),
+        [measurement, rejoin, deciding, Purpose::Lease].map(|it| ping(&mut shared, it, 9_999)),
         [true; 4]
     );
-    assert!(ping(&mut shared, Watch, 10_000));
+    assert!(ping(&mut shared, watch, 10_000));
     ack_ping(&mut shared, 1, 5_000, 900);
-    assert!(ping(&mut shared, Watch, 9_999));
+    assert!(ping(&mut shared, watch, 9_999));
 }
 
 #[test]

@@ -4,8 +4,8 @@ use clap::ValueEnum;
 use headcount::text;
 use headcount::view::MemberView;
 
+use crate::assessment::State;
 use crate::input;
-use crate::show::state::State;
 
 /// Which members to select. A member must meet every condition.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -7,6 +7,7 @@
 
 mod agent;
 mod api;
+mod assessment;
 mod child;
 mod client;
 mod commands;

@@ -74,6 +74,7 @@ crates/cli/src
     agent commands lead messaging report sim watch
     client filter runner
     show
+    assessment
     api
     output
     child log_queue signals

@@ -9,10 +9,10 @@ use headcount::view::{HealthView, MemberView, QuorumView, View};
 use headcount::{Event, ProblemKind};
 use serde_json::{Value, json};
 
+use crate::assessment::partition;
 use crate::client::node::NodeClient;
 use crate::failure::Failure;
 use crate::show::state::{attributes, reason_of};
-use crate::show::verdict::partition;
 
 /// A node's view at one moment.
 pub(crate) struct Polled {

@@ -17,15 +17,14 @@ use headcount::{Builder, Node, Problem, ProblemKind};
 
 use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
+use crate::assessment::{Counts, State};
 use crate::client::DEADLINE;
 use crate::client::connect::resolve;
 use crate::client::survey::{Asker, DOWN_DEADLINE};
 use crate::failure::Failure;
 use crate::input;
 use crate::show::format::age;
-use crate::show::state::State;
 use crate::show::terminal::remark;
-use crate::show::verdict::Counts;
 
 /// How long another member may take to tell its view.
 const MEMBER_DEADLINE: Duration = Duration::from_secs(3);

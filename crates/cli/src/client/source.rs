@@ -11,12 +11,12 @@ use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
 use crate::api::vitals::{ViewWithVitals, Vitals};
+use crate::assessment::partition;
 use crate::client::node::{NodeArgs, NodeClient, health_of_table};
 use crate::client::suggestions::Flags;
 use crate::client::survey::Asker;
 use crate::client::{Agent, member_path};
 use crate::failure::Failure;
-use crate::show::verdict::partition;
 
 /// The flags that choose the source.
 #[derive(Clone, clap::Args)]

@@ -18,7 +18,7 @@ use headcount::view::{MemberView, View};
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::versions::VersionedView;
-use crate::show::state::{State, successor};
+use crate::assessment::{State, successor};
 use crate::show::views::{Seen, Views};
 
 /// This many live members are asked at a time.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::api::leaders::LeaderView;
+use crate::assessment::State;
 use crate::client::changes::Polled;
 use crate::client::node::NodeClient;
 use crate::client::source::{Source, SourceArgs};
@@ -16,7 +17,7 @@ use crate::client::stream::{RETRY_FOR, follow};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{moment, plural};
-use crate::show::state::{State, reason, reason_of};
+use crate::show::state::{reason, reason_of};
 use crate::show::summary::heading;
 use crate::show::table;
 use crate::show::terminal::Terminal;

@@ -7,15 +7,15 @@ use headcount::view::{ClaimView, MemberView, View};
 
 use crate::api::change::BanView;
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::{State, is_sure, successor};
 use crate::client::source::{Source, SourceArgs};
 use crate::commands::explain_checks::{Checks, Explained};
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{list, moment, span};
-use crate::show::state::{SUSPECT_ADVICE, State, happened, sentence, successor};
+use crate::show::state::{SUSPECT_ADVICE, happened, sentence};
 use crate::show::summary;
 use crate::show::terminal::Terminal;
-use crate::show::verdict::is_sure;
 
 /// The flags of `headcount explain`.
 #[derive(clap::Args)]

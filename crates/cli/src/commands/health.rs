@@ -8,16 +8,17 @@ use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 use headcount::{Problem, ProblemKind};
 
 use crate::api::UNKNOWN_LEVEL;
+use crate::assessment::{Counts, State, is_sure, replaced_count};
 use crate::client::source::SourceArgs;
 use crate::commands::releases::Releases;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
 use crate::show::names::ranges;
-use crate::show::state::{State, replaced_count, sentence};
+use crate::show::state::sentence;
 use crate::show::summary::{self, agreement, distrust, with_remedy};
 use crate::show::terminal::{Colour, Terminal};
-use crate::show::verdict::{Counts, Verdict, is_sure};
+use crate::show::verdict::Verdict;
 
 /// The list of degrading members is at most this wide.
 const NAMES_WIDTH: usize = 60;

@@ -5,6 +5,7 @@ use headcount::{Problem, ProblemKind};
 
 use crate::api::groups::{GroupView, nobody_leads};
 use crate::api::leaders::LeaderView;
+use crate::assessment::Distrust;
 use crate::client::Agent;
 use crate::client::suggestions::Flags;
 use crate::failure::Failure;
@@ -12,7 +13,6 @@ use crate::output;
 use crate::show::format::moment;
 use crate::show::table;
 use crate::show::terminal::Terminal;
-use crate::show::verdict::Distrust;
 
 /// The kinds of the agent's problems that concern leaders, and are not among the warnings of a group or a leader.
 const PROBLEMS: [ProblemKind; 5] = [

@@ -8,9 +8,9 @@ use headcount::view::{MemberView, View};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
+use crate::assessment::State;
 use crate::client::source::Source;
 use crate::show::names::ranges;
-use crate::show::state::State;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 

@@ -11,15 +11,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::restarts::CaughtUp;
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::{State, partition};
 use crate::client::source::{Source, SourceArgs};
 use crate::client::survey::Survey;
 use crate::failure::Failure;
 use crate::show::format::plural;
 use crate::show::names::ranges;
-use crate::show::state::State;
 use crate::show::summary::distrust;
 use crate::show::terminal::{Terminal, remark};
-use crate::show::verdict::partition;
 use crate::{input, output};
 
 /// The shortest pause between two attempts. After a slow attempt, the pause is as long as the attempt was.

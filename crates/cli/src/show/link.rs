@@ -2,7 +2,7 @@
 
 use headcount::view::{MemberView, RemoteDocument, View};
 
-use crate::show::state::State;
+use crate::assessment::State;
 
 /// A fault between two members that both answer.
 #[derive(Debug, PartialEq, Eq)]

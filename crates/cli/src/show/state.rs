@@ -1,57 +1,18 @@
 //! The state of a member in words and signs, for commands and the page.
 
-use headcount::Problem;
-use headcount::view::{AccusationView, ClaimView, MemberView, View};
-use serde::Serialize;
+use headcount::view::{AccusationView, ClaimView, MemberView};
 
 use crate::api::SESSION_TAG;
+use crate::assessment::State;
 use crate::show::format::{age, list};
 use crate::show::table::Cell;
 use crate::show::terminal::Colour;
-use crate::show::verdict::is_sure;
 
 /// What to do about a suspect member.
 pub(crate) const SUSPECT_ADVICE: &str =
     "wait some seconds; it refutes the suspicion, or is declared down";
 
-/// The state of a member, the most urgent first. In JSON, the class that colours it on the page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum State {
-    #[serde(rename = "failed")]
-    Down,
-    Suspect,
-    /// Alive, but something about it needs attention.
-    #[serde(rename = "strained")]
-    Impaired,
-    #[serde(rename = "alive")]
-    Up,
-    Left,
-}
-
 impl State {
-    pub(crate) fn of(member: &MemberView) -> State {
-        match member.status.as_str() {
-            "failed" => State::Down,
-            "suspect" => State::Suspect,
-            "left" => State::Left,
-            _ if member.conditions().is_empty() => State::Up,
-            _ => State::Impaired,
-        }
-    }
-
-    /// The state of a member in a view. No member counts as up if the view cannot be trusted.
-    pub(crate) fn in_view(member: &MemberView, view: &View) -> State {
-        match State::of(member) {
-            State::Up if !is_sure(view) => State::Impaired,
-            state => state,
-        }
-    }
-
-    pub(crate) fn is_live(self) -> bool {
-        !matches!(self, State::Down | State::Left)
-    }
-
     pub(crate) fn word(self) -> &'static str {
         match self {
             State::Down => "down",
@@ -112,17 +73,6 @@ pub(crate) fn reason_of(member: &MemberView, accusation: &AccusationView) -> Str
         }
         _ => reason(accusation),
     }
-}
-
-/// The member that has taken the place of a failed one.
-pub(crate) fn successor<'a>(member: &MemberView, view: &'a View) -> Option<&'a str> {
-    let mut problems = view.problems.iter().filter(|_| State::of(member) == State::Down);
-    problems.find_map(|problem| problem.replaced_by.get(&member.name)).map(String::as_str)
-}
-
-/// The number of failed members whose places are taken, according to the problems of a node.
-pub(crate) fn replaced_count(problems: &[Problem]) -> usize {
-    problems.iter().map(|problem| problem.replaced_by.len()).sum()
 }
 
 /// The members that accuse another.

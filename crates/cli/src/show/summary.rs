@@ -7,13 +7,12 @@ use headcount::view::{MemberView, View};
 use headcount::{Problem, ProblemKind};
 
 use crate::api::OLD_RELEASE;
+use crate::assessment::{Counts, Distrust, State, partition};
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::format::plural;
 use crate::show::names::ranges;
-use crate::show::state::State;
 use crate::show::table::{Cell, flow};
 use crate::show::terminal::{Colour, Terminal};
-use crate::show::verdict::{Counts, Distrust, partition};
 
 /// A list of names in a heading is at most this wide.
 const NAMES_WIDTH: usize = 48;

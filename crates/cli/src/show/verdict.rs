@@ -2,110 +2,15 @@
 //!
 //! It depends on nothing but the view, so that a command can judge the view of an older agent.
 
-use headcount::text::{escape_controls, shell_operand};
+use headcount::text::shell_operand;
 use headcount::view::{MemberView, View};
-use headcount::{Problem, ProblemKind};
 use serde::Serialize;
 
+use crate::assessment::{Counts, Distrust, State, having, partition, unreachable_in};
 use crate::show::format::{list, plural};
-use crate::show::state::{State, replaced_count, successor};
 
 /// A verdict names at most this many members of one state.
 const NAMES_MAX: usize = 3;
-
-/// Why a command does not trust a view. Unlike a [`headcount::Doubt`], it follows from the view alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Distrust {
-    NotJoined,
-    Stalled,
-    Isolated,
-    NotReached,
-}
-
-impl Distrust {
-    pub(crate) fn of(view: &View) -> Option<Distrust> {
-        Distrust::all(view).next()
-    }
-
-    /// The reasons that apply to a view, the most serious first.
-    pub(crate) fn all(view: &View) -> impl Iterator<Item = Distrust> {
-        let has = |kind: ProblemKind| view.problems.iter().any(|problem| problem.is(kind));
-        let reasons = [
-            (Distrust::NotJoined, !view.joined),
-            (Distrust::Stalled, has(ProblemKind::Stalled)),
-            // Hearing no peer is normal for the only live member.
-            (Distrust::Isolated, has(ProblemKind::Isolated) && view.live > 1),
-            (Distrust::NotReached, has(ProblemKind::NotReached)),
-        ];
-        reasons.into_iter().filter_map(|(distrust, applies)| applies.then_some(distrust))
-    }
-
-    pub(crate) fn title(self) -> &'static str {
-        match self {
-            Distrust::NotJoined => "NOT JOINED",
-            Distrust::Stalled => "STALLED",
-            Distrust::Isolated => "ISOLATED",
-            Distrust::NotReached => "NOT REACHED",
-        }
-    }
-
-    pub(crate) fn sentence(self, view: &View) -> String {
-        let what = match self {
-            Distrust::NotJoined => "is not part of",
-            Distrust::Stalled => "does not keep up with",
-            Distrust::Isolated => "has no contact with any other member of",
-            Distrust::NotReached => "is reached by no member of",
-        };
-        format!("{} {what} the cluster {}", view.node, escape_controls(&view.cluster))
-    }
-}
-
-/// Whether a node's view of its cluster can be trusted.
-pub(crate) fn is_sure(view: &View) -> bool {
-    Distrust::of(view).is_none()
-}
-
-/// The problem that reports a likely partition, if the node has it.
-pub(crate) fn partition(view: &View) -> Option<&Problem> {
-    view.problems.iter().find(|problem| problem.is(ProblemKind::CutOff))
-}
-
-/// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
-/// marks them only after a detection time.
-pub(crate) fn is_unreachable(member: &MemberView, view: &View) -> bool {
-    let is_isolated = || Distrust::all(view).any(|distrust| distrust == Distrust::Isolated);
-    member.status == "alive" && (member.unreachable || (member.name != view.node && is_isolated()))
-}
-
-/// Numbers of members, without those that left. Replaced members count only in `replaced`.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Counts {
-    pub(crate) all: usize,
-    pub(crate) up: usize,
-    /// Alive, but not counted as `up`.
-    pub(crate) unreachable: usize,
-    pub(crate) suspect: usize,
-    pub(crate) down: usize,
-    pub(crate) replaced: usize,
-}
-
-impl Counts {
-    pub(crate) fn of(view: &View) -> Counts {
-        let count = |state| having(view, state).count();
-        let (alive, suspect) = (count(State::Up) + count(State::Impaired), count(State::Suspect));
-        let replaced = replaced_count(&view.problems);
-        let down = count(State::Down).max(view.failed_lately.saturating_sub(replaced));
-        let unreachable = unreachable_in(view).count();
-        Counts {
-            all: alive + suspect + down,
-            up: alive - unreachable,
-            unreachable,
-            suspect,
-            down,
-            replaced,
-        }
-    }
-}
 
 /// The most serious finding in a view.
 #[derive(Debug, Serialize)]
@@ -181,15 +86,6 @@ impl Verdict {
     }
 }
 
-/// The members of one state, without those that are replaced.
-fn having(view: &View, state: State) -> impl Iterator<Item = &MemberView> {
-    view.members.iter().filter(move |it| State::of(it) == state && successor(it, view).is_none())
-}
-
-fn unreachable_in(view: &View) -> impl Iterator<Item = &MemberView> {
-    view.members.iter().filter(|member| is_unreachable(member, view))
-}
-
 /// Names or counts the members of one state. The view may list fewer than `count`.
 fn who_is<'a>(members: impl Iterator<Item = &'a MemberView>, state: &str, count: usize) -> String {
     let members: Vec<&MemberView> = members.collect();
@@ -208,6 +104,7 @@ fn who_is<'a>(members: impl Iterator<Item = &'a MemberView>, state: &str, count:
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::assessment::is_sure;
     use crate::show::summary::heading;
     use crate::show::summary::tests::{member, problem, view};
     use crate::show::terminal::Terminal;

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::fail_open::{HOLD_MAX, is_refused};
 use super::selection::Selector;
 use crate::api::SESSION_TAG;
-use crate::show::state::State;
+use crate::assessment::State;
 
 /// When the agent hears a peer again, the other peers get this long to return.
 const RETURN_TIME: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@ use super::recent::find;
 use super::selection::Selection;
 use crate::api::SESSION_TAG;
 use crate::api::absent::{Absence, AbsentPeers};
-use crate::show::state::State;
+use crate::assessment::State;
 
 /// Empty for agents up to release 0.1.9.
 #[derive(Default)]

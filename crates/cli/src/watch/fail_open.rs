@@ -22,8 +22,8 @@ use tokio::time::Instant;
 
 use super::alone::is_peer;
 use super::selection::{FORGOTTEN, Selection};
+use crate::assessment::State;
 use crate::filter::is_serving;
-use crate::show::state::State;
 
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(600);
 

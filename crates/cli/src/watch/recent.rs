@@ -7,9 +7,9 @@ use headcount::view::{MemberView, View};
 
 use super::fail_open::HOLD_MAX;
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::State;
 use crate::client::Agent;
 use crate::failure::Failure;
-use crate::show::state::State;
 
 /// Failures grow older between two reads.
 const MARGIN: Duration = Duration::from_secs(60);

@@ -6,8 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
+use crate::assessment::State;
 use crate::filter::{Filter, is_serving};
-use crate::show::state::State;
 
 /// The status of a member that the agent does not list any more.
 pub(super) const FORGOTTEN: &str = "forgotten";

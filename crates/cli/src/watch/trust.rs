@@ -8,8 +8,7 @@ use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
 use super::ended::EndedPeers;
-use crate::show::state::State;
-use crate::show::verdict::Distrust;
+use crate::assessment::{Distrust, State};
 
 /// How long the cluster may take to find an agent that has restarted without seeds. Such an agent counts as joined at
 /// once, although it is still alone.

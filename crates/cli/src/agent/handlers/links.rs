@@ -17,10 +17,9 @@ use utoipa::ToSchema;
 use super::App;
 use super::read::VIEW_DEADLINE;
 use crate::api::versions::VersionedView;
+use crate::assessment::{State as MemberState, is_unreachable};
 use crate::client::node::document;
 use crate::client::survey::{Answer, Asker, DOWN_DEADLINE, Survey};
-use crate::show::state;
-use crate::show::verdict::is_unreachable;
 
 /// At most this many members appear. A larger matrix is too large to read.
 const MEMBERS_MAX: usize = 64;
@@ -144,11 +143,11 @@ pub(crate) async fn ask(asker: &dyn Asker, view: &View) -> LinksView {
 /// The names of the members in the matrix: first those that are down, beginning with the latest failure.
 fn shown(view: &View) -> Vec<&str> {
     let key = |member: &MemberView| {
-        let state = state::State::of(member);
+        let state = MemberState::of(member);
         (state, if state.is_live() { 0 } else { member.since_s as u64 })
     };
     let mut shown: Vec<_> = view.members.iter().map(|it| (key(it), &*it.name)).collect();
-    shown.retain(|((state, _), _)| *state != state::State::Left);
+    shown.retain(|((state, _), _)| *state != MemberState::Left);
     shown.sort_unstable();
     // Members that are down rarely answer, so up to half of the matrix is reserved for live members.
     let down = shown.iter().filter(|((state, _), _)| !state.is_live()).count();

@@ -35,7 +35,7 @@ use crate::agent::leases::Leases;
 use crate::agent::serving::ServingControl;
 use crate::agent::sessions::{self, Sessions};
 use crate::api::LEAVE_DEADLINE;
-use crate::show::verdict::Distrust;
+use crate::assessment::Distrust;
 use document::Routes;
 use error::{BODY_BYTES, Refusal};
 use feed::Feed;

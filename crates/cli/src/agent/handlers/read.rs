@@ -25,10 +25,9 @@ use crate::api::leaders::LeaderView;
 use crate::api::restarts::{CaughtUp, ReleaseView};
 use crate::api::versions::VersionedView;
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::{State as MemberState, is_sure};
 use crate::filter::Filter;
 use crate::input;
-use crate::show::state;
-use crate::show::verdict::is_sure;
 
 /// Maximum duration of a census.
 const CENSUS_DEADLINE: Duration = Duration::from_secs(9);
@@ -170,7 +169,7 @@ pub(super) async fn caught_up(State(app): State<Arc<App>>) -> Json<CaughtUp> {
 
 async fn ask(app: &App, name: &str) -> Result<RemoteView, Refusal> {
     if let Some(member) =
-        MemberView::of(&app.node, name).filter(|it| !state::State::of(it).is_live())
+        MemberView::of(&app.node, name).filter(|it| !MemberState::of(it).is_live())
     {
         let (message, remedy) =
             (format!("{name} is {}", member.status), "only live members answer");

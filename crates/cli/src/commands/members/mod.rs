@@ -8,6 +8,7 @@ use tokio::signal::ctrl_c;
 use tokio::time::sleep;
 
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::is_sure;
 use crate::client::source::{Source, SourceArgs};
 use crate::commands::releases::Releases;
 use crate::failure::Failure;
@@ -16,7 +17,7 @@ use crate::output;
 use crate::show::command::with_flags;
 use crate::show::summary;
 use crate::show::terminal::{Terminal, columns};
-use crate::show::verdict::{Verdict, is_sure};
+use crate::show::verdict::Verdict;
 use table::Selection;
 
 /// Time between two frames of `--watch`.

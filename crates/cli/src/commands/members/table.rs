@@ -5,12 +5,12 @@ use headcount::inspector::VitalsView;
 use headcount::view::{MemberView, View};
 
 use crate::api::vitals::Vitals;
+use crate::assessment::{State, is_sure, is_unreachable, successor};
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
-use crate::show::state::{State, accusers, reason_of, remarks, successor};
+use crate::show::state::{accusers, reason_of, remarks};
 use crate::show::table::{Cell, fit_cells, fold};
 use crate::show::terminal::Terminal;
-use crate::show::verdict::{is_sure, is_unreachable};
 
 /// At most this many members of one state are listed unless the user asks for more.
 const ROWS_MAX: usize = 20;

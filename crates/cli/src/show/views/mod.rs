@@ -13,9 +13,9 @@ use headcount::Member;
 use headcount::view::{CensusView, MemberView, View};
 use serde::{Serialize, Serializer};
 
+use crate::assessment::partition;
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::names::natural;
-use crate::show::verdict::partition;
 
 type Tags = BTreeMap<String, String>;
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use unicode_width::UnicodeWidthStr;
 
 use super::{Entry, Row, Views, sorted};
+use crate::assessment::State;
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::format::plural;
 use crate::show::names::ranges;
-use crate::show::state::State;
 use crate::show::table::{Cell, fit_cells};
 use crate::show::terminal::{Colour, Terminal};
 

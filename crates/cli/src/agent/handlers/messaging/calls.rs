@@ -20,10 +20,9 @@ use crate::agent::handlers::change::parse;
 use crate::agent::handlers::document::RawBytes;
 use crate::agent::handlers::error::Refusal;
 use crate::api::messaging::{self, CallEvent, Payload};
+use crate::assessment::{Distrust, State as MemberState};
 use crate::child::redact_tickets;
 use crate::filter::Filter;
-use crate::show::state::State as MemberState;
-use crate::show::verdict::Distrust;
 
 /// Calls a service of the selected members. Their results arrive as server-sent events. Only on the Unix socket
 #[utoipa::path(

@@ -1,0 +1,57 @@
+//! The state of a member. `show/state.rs` has its words, signs and colours.
+
+use headcount::Problem;
+use headcount::view::{MemberView, View};
+use serde::Serialize;
+
+use super::distrust::is_sure;
+
+/// The state of a member, the most urgent first. In JSON, the class that colours it on the page.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum State {
+    #[serde(rename = "failed")]
+    Down,
+    Suspect,
+    /// Alive, but something about it needs attention.
+    #[serde(rename = "strained")]
+    Impaired,
+    #[serde(rename = "alive")]
+    Up,
+    Left,
+}
+
+impl State {
+    pub(crate) fn of(member: &MemberView) -> State {
+        match member.status.as_str() {
+            "failed" => State::Down,
+            "suspect" => State::Suspect,
+            "left" => State::Left,
+            _ if member.conditions().is_empty() => State::Up,
+            _ => State::Impaired,
+        }
+    }
+
+    /// The state of a member in a view. No member counts as up if the view cannot be trusted.
+    pub(crate) fn in_view(member: &MemberView, view: &View) -> State {
+        match State::of(member) {
+            State::Up if !is_sure(view) => State::Impaired,
+            state => state,
+        }
+    }
+
+    pub(crate) fn is_live(self) -> bool {
+        !matches!(self, State::Down | State::Left)
+    }
+}
+
+/// The member that has taken the place of a failed one.
+pub(crate) fn successor<'a>(member: &MemberView, view: &'a View) -> Option<&'a str> {
+    let mut problems = view.problems.iter().filter(|_| State::of(member) == State::Down);
+    problems.find_map(|problem| problem.replaced_by.get(&member.name)).map(String::as_str)
+}
+
+/// The number of failed members whose places are taken, according to the problems of a node.
+pub(crate) fn replaced_count(problems: &[Problem]) -> usize {
+    problems.iter().map(|problem| problem.replaced_by.len()).sum()
+}

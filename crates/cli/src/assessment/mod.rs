@@ -1,12 +1,17 @@
-//! Judges a view: the state of each member, and whether the view can be trusted.
+//! Judges a view: the state of each member, whether to trust the view, and whether its node is alone.
 //!
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
 //! rules read only what a node reports, so that a command can judge the view of an older agent.
 
+mod alone;
 mod counts;
 mod distrust;
 mod state;
 
+pub(crate) use alone::{
+    has_failed_without_reason, is_alone_by_network_fault, is_alone_since_start, is_peer,
+    sign_of_being_alone,
+};
 pub(crate) use counts::{Counts, having, unreachable_in};
 pub(crate) use distrust::{Distrust, is_sure, is_unreachable, partition};
-pub(crate) use state::{State, replaced_count, successor};
+pub(crate) use state::{State, is_refused, replaced_count, successor};

@@ -45,6 +45,11 @@ impl State {
     }
 }
 
+/// Whether a member is accused because its host refuses connections.
+pub(crate) fn is_refused(member: &MemberView) -> bool {
+    member.accusation.as_ref().is_some_and(|it| it.reason.as_deref() == Some("refused"))
+}
+
 /// The member that has taken the place of a failed one.
 pub(crate) fn successor<'a>(member: &MemberView, view: &'a View) -> Option<&'a str> {
     let mut problems = view.problems.iter().filter(|_| State::of(member) == State::Down);

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use headcount::health::HealthLevel;
-use headcount::inspector::DoubtView;
 use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 use headcount::{Problem, ProblemKind};
 
 use crate::api::UNKNOWN_LEVEL;
-use crate::assessment::{Counts, State, is_sure, replaced_count};
+use crate::assessment::{Counts, State, is_alone_since_start, is_sure, replaced_count};
 use crate::client::source::SourceArgs;
 use crate::commands::releases::Releases;
 use crate::failure::Failure;
@@ -77,12 +76,6 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
         }
     }
     if looks_healthy && !has_met_none { Ok(()) } else { Err(Failure::Reported) }
-}
-
-/// The problem does not suffice: it remains without a doubt if the saved peers refuse connections.
-fn is_alone_since_start(view: &View, doubt: Option<&DoubtView>) -> bool {
-    doubt.is_some_and(|doubt| doubt.reason == "alone")
-        && view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
 }
 
 /// Prints what is wrong at a node and in its cluster, and what to do.

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use headcount::inspector::DoubtView;
 use headcount::view::View;
-use headcount::{Problem, ProblemKind};
 use humantime::format_duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::restarts::CaughtUp;
 use crate::api::vitals::ViewWithVitals;
-use crate::assessment::{State, partition};
+use crate::assessment::{State, partition, sign_of_being_alone};
 use crate::client::source::{Source, SourceArgs};
 use crate::client::survey::Survey;
 use crate::failure::Failure;
@@ -126,16 +125,7 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Reac
 
 /// This is no failure, because scripts start hosts one after the other, and wait for each.
 fn alone_warning(view: &View, doubt: Option<&DoubtView>) -> Option<String> {
-    // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in doubt.
-    let names_peers = |problem: &&Problem| {
-        problem.is(ProblemKind::Alone) || problem.is(ProblemKind::OldPeersSilent)
-    };
-    let finding = match view.problems.iter().find(names_peers) {
-        Some(problem) => &problem.message,
-        // Releases up to 0.1.9 have no such problem.
-        None if doubt.is_some_and(|doubt| doubt.silent_peers > 0) => "it hears none of its peers",
-        None => return None,
-    };
+    let finding = sign_of_being_alone(view, doubt)?;
     Some(format!(
         "warning: {} is alone: {finding}; pass --members to wait for the peers",
         view.node

@@ -7,36 +7,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use headcount::inspector::DoubtView;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
-use super::fail_open::{HOLD_MAX, is_refused};
+use super::fail_open::HOLD_MAX;
 use super::selection::Selector;
 use crate::api::SESSION_TAG;
-use crate::assessment::State;
+use crate::assessment::{State, has_failed_without_reason, is_peer, is_refused};
 
 /// When the agent hears a peer again, the other peers get this long to return.
 const RETURN_TIME: Duration = Duration::from_secs(10);
-
-/// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as likely to be dead.
-pub(super) fn is_alone(view: &View, doubt: Option<&DoubtView>) -> bool {
-    doubt.is_some_and(|doubt| doubt.silent_peers > 1)
-        && !view.members.iter().any(|member| has_failed_without_reason(member, view))
-}
 
 fn has_ended(member: &MemberView, view: &View) -> bool {
     State::of(member) == State::Left
         || is_refused(member)
         || has_failed_without_reason(member, view)
-}
-
-/// The detectors `swim` and `lifeguard` do not tell a crash from a silence. Keeping their failed peers would keep killed ones.
-fn has_failed_without_reason(member: &MemberView, view: &View) -> bool {
-    let own_verdict = member.accusation.as_ref().filter(|it| it.by.as_ref() == Some(&view.node));
-    is_peer(member, view)
-        && State::of(member) == State::Down
-        && own_verdict.is_some_and(|it| it.reason.is_none())
 }
 
 /// Whether a new watcher of an agent that is alone keeps its file, which may list peers that the view lacks. It does if the
@@ -144,10 +129,6 @@ fn put_back(before: &MemberView, view: &mut View, fails_open: bool) {
 
 fn position(view: &View, name: &str) -> Result<usize, usize> {
     view.members.binary_search_by(|member| member.name.as_str().cmp(name))
-}
-
-pub(super) fn is_peer(member: &MemberView, view: &View) -> bool {
-    member.name != view.node && member.tags.get(SESSION_TAG) != Some(&view.node)
 }
 
 #[cfg(test)]

@@ -20,9 +20,8 @@ use std::time::Duration;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
-use super::alone::is_peer;
 use super::selection::{FORGOTTEN, Selection};
-use crate::assessment::State;
+use crate::assessment::{State, is_peer, is_refused};
 use crate::filter::is_serving;
 
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(600);
@@ -170,10 +169,6 @@ fn may_be_cut_off(view: &View, detection_time: Duration) -> bool {
 
 fn is_down(member: &MemberView) -> bool {
     member.status == FORGOTTEN || State::of(member) == State::Down
-}
-
-pub(super) fn is_refused(member: &MemberView) -> bool {
-    member.accusation.as_ref().is_some_and(|it| it.reason.as_deref() == Some("refused"))
 }
 
 fn is_silent(member: &MemberView) -> bool {

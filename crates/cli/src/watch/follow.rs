@@ -17,6 +17,7 @@ use super::trust::Trust;
 use crate::api::absent::Absence;
 use crate::api::change::ParametersView;
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::is_alone_by_network_fault;
 use crate::client::Agent;
 use crate::client::stream::Stream;
 use crate::failure::Failure;
@@ -175,8 +176,9 @@ async fn read_view(
         true => agent.get("/v1/view").await?,
         false => views.read(agent, needed).await?,
     };
-    let is_alone =
-        alone::is_alone(&view, doubt.as_ref()) && !selects_down && !selector.unreachable_as_failed;
+    let is_alone = is_alone_by_network_fault(&view, doubt.as_ref())
+        && !selects_down
+        && !selector.unreachable_as_failed;
 
     let ended = EndedPeers::new(&absent_peers, &view, selects_down);
     let mut gone_peers: BTreeSet<_> = doubt.into_iter().flat_map(|it| it.gone_peers).collect();

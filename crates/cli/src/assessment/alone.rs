@@ -1,0 +1,62 @@
+//! Whether a node is alone. Three commands ask, and each needs different evidence.
+//!
+//! | predicate | caller | evidence | effect |
+//! |---|---|---|---|
+//! | [`sign_of_being_alone`] | `wait` | the problem `Alone` or `OldPeersSilent`, or a doubt with a silent peer | a warning |
+//! | [`is_alone_since_start`] | `health` | both the problem `OldPeersSilent` and the doubt `alone` | exit code 1 |
+//! | [`is_alone_by_network_fault`] | `watch` | a doubt with several silent peers, and no failure without a reason | peers stay listed |
+//!
+//! The view of a node that is alone may still be trusted: [`super::Distrust`] is a separate test.
+
+use headcount::inspector::DoubtView;
+use headcount::view::{MemberView, View};
+use headcount::{Problem, ProblemKind};
+
+use super::state::State;
+use crate::api::SESSION_TAG;
+
+/// Any finding that the node lacks its peers, in words.
+pub(crate) fn sign_of_being_alone<'a>(
+    view: &'a View,
+    doubt: Option<&DoubtView>,
+) -> Option<&'a str> {
+    // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in doubt.
+    let names_peers = |problem: &&Problem| {
+        problem.is(ProblemKind::Alone) || problem.is(ProblemKind::OldPeersSilent)
+    };
+    match view.problems.iter().find(names_peers) {
+        Some(problem) => Some(&problem.message),
+        // Releases up to 0.1.9 have no such problem.
+        None if doubt.is_some_and(|doubt| doubt.silent_peers > 0) => {
+            Some("it hears none of its peers")
+        }
+        None => None,
+    }
+}
+
+/// Whether the node has restarted, and has met none of its former peers.
+///
+/// The problem does not suffice: it remains without a doubt if the saved peers refuse connections.
+pub(crate) fn is_alone_since_start(view: &View, doubt: Option<&DoubtView>) -> bool {
+    doubt.is_some_and(|doubt| doubt.reason == "alone")
+        && view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
+}
+
+/// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as likely to be dead.
+pub(crate) fn is_alone_by_network_fault(view: &View, doubt: Option<&DoubtView>) -> bool {
+    doubt.is_some_and(|doubt| doubt.silent_peers > 1)
+        && !view.members.iter().any(|member| has_failed_without_reason(member, view))
+}
+
+/// The detectors `swim` and `lifeguard` do not tell a crash from a silence. Keeping their failed peers would keep killed ones.
+pub(crate) fn has_failed_without_reason(member: &MemberView, view: &View) -> bool {
+    let own_verdict = member.accusation.as_ref().filter(|it| it.by.as_ref() == Some(&view.node));
+    is_peer(member, view)
+        && State::of(member) == State::Down
+        && own_verdict.is_some_and(|it| it.reason.is_none())
+}
+
+/// Whether a member is neither the node of the view nor one of its sessions.
+pub(crate) fn is_peer(member: &MemberView, view: &View) -> bool {
+    member.name != view.node && member.tags.get(SESSION_TAG) != Some(&view.node)
+}

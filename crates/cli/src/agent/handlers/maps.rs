@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::change::parse;
 use super::document::{RawBytes, Routes};
 use super::error::Refusal;
-use super::state::{answer, check};
+use super::etags::{answer, check};
 use super::state_changes::{Origin, StateChanges};
 use super::{App, pieces};
 use crate::api::error::Code;

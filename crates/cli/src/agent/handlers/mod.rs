@@ -5,6 +5,7 @@ mod checks;
 pub(crate) mod document;
 mod doubt;
 pub(crate) mod error;
+mod etags;
 mod events;
 pub(crate) mod feed;
 mod groups;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
-use axum::http::header::{CONTENT_TYPE, ETAG, IF_MATCH, IF_NONE_MATCH};
+use axum::http::header::ETAG;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use headcount::store::{Batch, Error, KeyRevision, Limits};
@@ -16,6 +16,7 @@ use utoipa_axum::routes;
 use super::change::parse;
 use super::document::{RawBytes, Routes};
 use super::error::Refusal;
+use super::etags::{answer, check};
 use super::messaging::{ViaSocket, socket_only};
 use super::{App, maps, pieces};
 use crate::api::error::Code;
@@ -106,11 +107,6 @@ async fn get(
     Ok(answer(value, etag(revision)))
 }
 
-/// A value, as it was written.
-pub(super) fn answer(value: Bytes, etag: String) -> impl IntoResponse {
-    ([(CONTENT_TYPE, "application/octet-stream".to_owned()), (ETAG, etag)], value)
-}
-
 /// Writes a key of this agent's member
 #[utoipa::path(
     put,
@@ -194,23 +190,6 @@ fn write(
             written => return Ok(written?),
         }
     }
-}
-
-/// Evaluates `If-Match` and `If-None-Match` (RFC 9110, section 13.1) for a key with this ETag.
-pub(super) fn check(headers: &HeaderMap, key: &str, etag: Option<String>) -> Result<(), Refusal> {
-    let names_it = |header| {
-        let values = headers.get_all(header).iter().filter_map(|value| value.to_str().ok());
-        let mut tags = values.flat_map(|value| value.split(',')).map(str::trim);
-        etag.as_deref().is_some_and(|etag| tags.any(|tag| tag == "*" || tag == etag))
-    };
-    if (!headers.contains_key(IF_MATCH) || names_it(IF_MATCH)) && !names_it(IF_NONE_MATCH) {
-        return Ok(());
-    }
-    let text = match &etag {
-        Some(etag) => format!("{key} has the ETag {etag} now; read it again"),
-        None => format!("there is no key {key} now; create it without If-Match"),
-    };
-    Err(Refusal::new(StatusCode::PRECONDITION_FAILED, Code::PreconditionFailed, text))
 }
 
 fn etag(KeyRevision { instance, revision }: KeyRevision) -> String {

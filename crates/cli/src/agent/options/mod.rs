@@ -25,12 +25,33 @@ use crate::failure::Failure;
 use crate::input;
 use crate::log_queue::Format;
 pub(crate) use http_address::HttpAddress;
-pub(crate) use sources::{Args, Configuration};
+pub(crate) use sources::Configuration;
 
 /// Default maximum number of live sessions.
 pub(crate) const DEFAULT_SESSIONS: u16 = 256;
 
 const SESSIONS_MAX: u16 = 4_096;
+
+const HELP: &str = "\
+Every option can also be an environment variable, such as HEADCOUNT_DETECTION_TIME for --detection-time, \
+and a key in the file of --config, such as detection_time. Flags override variables, and those the file.
+Lists have commas in variables: HEADCOUNT_SEED=10.0.0.5:7946,10.0.0.6:7946 HEADCOUNT_TAG=role=api,rack=3";
+
+/// The flags of `headcount agent`.
+#[derive(clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    options: Options,
+
+    /// An earlier option; its error names the replacements
+    #[arg(long, hide = true)]
+    http_any_address: bool,
+
+    /// TOML file with the same options, with _ instead of -. SIGHUP makes the agent read it again
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
 
 /// The options from one source, or from several that were merged.
 #[derive(Clone, Debug, Default, PartialEq, clap::Args, serde::Deserialize)]

@@ -4,30 +4,9 @@ use std::path::PathBuf;
 
 use toml::Table;
 
-use crate::agent::options::{Options, environment, file};
+use crate::agent::options::{Args, Options, environment, file};
 use crate::failure::Failure;
 use crate::input;
-
-const HELP: &str = "\
-Every option can also be an environment variable, such as HEADCOUNT_DETECTION_TIME for --detection-time, \
-and a key in the file of --config, such as detection_time. Flags override variables, and those the file.
-Lists have commas in variables: HEADCOUNT_SEED=10.0.0.5:7946,10.0.0.6:7946 HEADCOUNT_TAG=role=api,rack=3";
-
-/// The flags of `headcount agent`.
-#[derive(clap::Args)]
-#[command(after_help = HELP)]
-pub(crate) struct Args {
-    #[command(flatten)]
-    pub(super) options: Options,
-
-    /// An earlier option; its error names the replacements
-    #[arg(long, hide = true)]
-    http_any_address: bool,
-
-    /// TOML file with the same options, with _ instead of -. SIGHUP makes the agent read it again
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-}
 
 /// The options that are in effect, and what is needed to read them again.
 pub(crate) struct Configuration {

@@ -225,3 +225,39 @@ fn the_import_scanner_finds_every_form_of_path_outside_test_code() {
     let found: Vec<String> = found.iter().map(|path| path.join("::")).collect();
     assert_eq!(found, ["a::A", "b", "top::file::c::C", "d::f", "e::E", "top::file::child::g"]);
 }
+
+/// A parent module and its descendants may import each other.
+#[test]
+fn no_two_files_of_the_cli_import_each_other() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/cli/src");
+    let mut named: BTreeMap<Segments, Vec<Segments>> = BTreeMap::new();
+    for file in files(&folder) {
+        let module = module_of(&file);
+        let paths = paths(&fs::read_to_string(&file).expect("text"), &module);
+        named.insert(module, paths);
+    }
+
+    let file_of = |path: &[String]| {
+        named.keys().rfind(|module| path.starts_with(module)).expect("at least the root")
+    };
+    let mut imports = BTreeSet::new();
+    for (module, paths) in &named {
+        for path in paths {
+            // A name that a module exports belongs to the child that defines it.
+            let parent = file_of(path);
+            let name = path.get(parent.len());
+            let same_name = named[parent].iter().filter(|source| source.last() == name);
+            let mut sources = same_name.map(|source| file_of(source));
+            let child = sources.find(|file| file.len() > parent.len() && file.starts_with(parent));
+            imports.insert((module, child.unwrap_or(parent)));
+        }
+    }
+
+    let mutual: Vec<String> = imports
+        .iter()
+        .filter(|&&(one, other)| one < other && imports.contains(&(other, one)))
+        .filter(|(one, other)| !other.starts_with(one))
+        .map(|(one, other)| format!("{} and {}", one.join("::"), other.join("::")))
+        .collect();
+    assert!(mutual.is_empty(), "these import each other: {mutual:#?}");
+}

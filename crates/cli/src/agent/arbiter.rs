@@ -82,6 +82,7 @@ pub(super) fn voters_of(
             |error| format!("this agent is not set up for leader election: {error} (--voter)");
         return Ok(Voters::new(names).map_err(reason));
     }
+
     let is_listed = names.iter().any(|voter| voter == name);
     if let Some(list) = names.iter().find(|name| name.contains(',')).filter(|_| !is_listed) {
         let options: Vec<_> = list.split(',').map(|name| format!("--voter {name}")).collect();
@@ -94,6 +95,7 @@ pub(super) fn voters_of(
                        start all agents with a ticket";
         return Err(Failure::input("arbiter", problem));
     }
+
     if !is_listed {
         return Err(Failure::input(
             "arbiter",

@@ -169,11 +169,13 @@ fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
             "see why --check fails on the most up-to-date host",
         ),
     };
+
     let mut remedy = remedy.to_owned();
     if is_stuck {
         remedy +=
             &format!(", or risk lost writes with `headcount lead --group {word} --accept-loss`");
     }
+
     Some(
         Problem::of(ProblemKind::NoLeader, nobody_leads(group) + &why)
             .with_remedy(remedy)

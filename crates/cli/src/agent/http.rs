@@ -92,12 +92,14 @@ impl Endpoint {
         };
         let address = control.as_ref().map(local).transpose()?;
         let observed_at = observe.as_ref().map(local).transpose()?;
+
         let metrics = Arc::new(Metrics::of(&node, &sessions, &serving));
         let stop = watch::Sender::new(false);
         let app = Arc::new(App::new(node.clone(), sessions, contest, serving, stop.clone()));
         let probes = probes::routes(app.clone(), metrics);
         let control_routes =
             handlers::routes(&app).merge(page::routes(app.clone())).merge(probes.clone());
+
         let mut servers = Vec::new();
         if let Some(listener) = control {
             let router = control_routes.clone().layer(middleware::from_fn(hosts::only_addresses));
@@ -108,6 +110,7 @@ impl Endpoint {
             file
         });
         servers.extend(observe.map(|listener| serve(listener, probes, &stop)));
+
         let address = address.map_or(HttpAddress::Off, HttpAddress::At);
         Ok(Endpoint { address, socket, observe: observed_at, stop, servers, app })
     }

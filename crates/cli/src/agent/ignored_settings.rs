@@ -56,10 +56,12 @@ fn problem(
             |time| format!("--{name} {}", format_duration(time).to_string().replace(' ', ""));
         own.filter(|own| own.as_millis() != used.as_millis()).map(|own| (flag(own), flag(used)))
     };
+
     let time = overridden("detection-time", time, adopted.detection_time);
     let flag = |detector: Detector| format!("--detector {}", detector.as_str());
     let detector = detector.filter(|detector| *detector != adopted.detector);
     let detector = detector.map(|own| (flag(own), flag(adopted.detector)));
+
     let (mut own, mut used): (Vec<_>, Vec<_>) = time.into_iter().chain(detector).unzip();
     // `set` takes no period.
     let remedy = match own.join(" ").as_str() {
@@ -70,6 +72,7 @@ fn problem(
         own.push(own_period);
         used.push(used_period);
     }
+
     let (own, used) = (own.join(" "), used.join(" "));
     let message = format!("this agent was started with {own}, but its cluster uses {used}");
     (!own.is_empty()).then(|| {

@@ -80,17 +80,20 @@ async fn serve(
     let http = options.http()?;
     let mut listeners = Listeners::bind(http, options.observe())?;
     listeners.socket = Socket::open(options.socket(), http, &default_paths()).await?;
+
     let (template, sessions_max) = (options.session_template(), options.sessions());
     let startup = Startup::read(options.checks(), options.state().map(DrainFile::beside));
     let mut builder = options.clone().builder().serving(startup.serving());
     if let Some(note) = startup.inherited_drain() {
         builder = builder.takeover_note(note);
     }
+
     let seed_command = options.seed_command().map(SeedCommand::new);
     let _guard = seed_command.as_ref().map(SeedCommand::kill_on_drop);
     if let Some(command) = &seed_command {
         builder = builder.discover(command.clone());
     }
+
     let Some(opened) = open(builder, &configuration, &mut signals).await? else { return Ok(()) };
     AgentArbiter::check(opened.name.as_str(), opened.address, &options).await?;
     let node = opened.launch();
@@ -99,20 +102,24 @@ async fn serve(
         // Not a `Problem`: the variable may be meant for another program.
         tracing::event!(parent: log::node(), tracing::Level::WARN, "{warning}");
     }
+
     let serving = ServingControl::start(&node, startup);
     let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
     variables.set(unknown_variables(&configuration));
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;
+
     let Options { detection_time, period, detector, .. } = options;
     tokio::spawn(ignored_settings::watch(node.clone(), detection_time, period, detector));
     tokio::spawn(followers::watch(node.clone()));
     tokio::spawn(followers::watch_groups(node.clone()));
+
     let mut endpoint =
         Endpoint::start(listeners, node.clone(), sessions, contest, serving.clone())?;
     warn_about_file(&configuration, &endpoint);
     announce(&node, &endpoint);
     tokio::spawn(systemd::notify(node.clone()));
+
     let (signal, left) = loop {
         tokio::select! {
             signal = signals.next() => break (Some(signal), true),
@@ -123,6 +130,7 @@ async fn serve(
             }
         }
     };
+
     let stop = async {
         if let Some(signal) = signal {
             endpoint.leave(signal).await;
@@ -137,6 +145,7 @@ async fn serve(
         }
         signals.next().await
     };
+
     tokio::select! {
         () = stop => {}
         signal = second_signal => {
@@ -144,6 +153,7 @@ async fn serve(
             return Err(Failure::Unmet(text));
         }
     }
+
     match left {
         true => Ok(()),
         false => Err(Failure::Unmet("the node stopped unexpectedly; see the log".to_owned())),

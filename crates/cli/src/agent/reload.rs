@@ -51,6 +51,7 @@ async fn apply(
         true => "; a changed ticket needs a restart",
         false => "",
     };
+
     let update = match configuration.read_again() {
         Ok(Some(update)) => update,
         Ok(None) => {
@@ -63,6 +64,7 @@ async fn apply(
             return Err(format!("keeps its settings: {}", failure.message().unwrap_or_default()));
         }
     };
+
     let (before, after) = (configuration.options(), &update.options);
     let (mut changed, mut waiting, mut refused) = (Vec::new(), Vec::new(), Vec::new());
     let has_new_tags = update.keys.iter().any(|key| key == "tag");
@@ -94,6 +96,7 @@ async fn apply(
             Err(error) => refused.push(format!("{key}: {error}")),
         }
     }
+
     let (changed, waiting) = (changed.join(", "), waiting.join(", "));
     let what = if changed.is_empty() { "nothing" } else { &changed };
     let rest = match waiting.is_empty() {
@@ -104,6 +107,7 @@ async fn apply(
     if !refused.is_empty() {
         return Err(format!("keeps its {}", refused.join(", and its ")));
     }
+
     match tokio::time::timeout(CHECK_TIME, configuration.check_next_start(update.options, node))
         .await
     {

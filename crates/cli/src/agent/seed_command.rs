@@ -89,6 +89,7 @@ impl SeedCommand {
             .map_err(|error| format!("cannot start, because {SHELL} does not run: {error}"))?;
         *self.killer() = child.killer();
         let _guard = KillInBackground(child.killer());
+
         let mut output = Vec::new();
         let exit = {
             let mut reading = pin!(read_all(&mut chunks, &mut output));
@@ -104,6 +105,7 @@ impl SeedCommand {
             }
         };
         let exit = exit.map_err(|error| format!("failed: {error}"))?;
+
         // Output that is no text counts as empty, so that the exit status is reported.
         let output = text::decode(&output[..], OUTPUT_BYTES_MAX as u64).unwrap_or_default();
         let seeds: Vec<String> = text::items(&output).map(str::to_owned).collect();
@@ -116,6 +118,7 @@ impl SeedCommand {
                 return Ok(seeds);
             }
         };
+
         // A pipeline succeeds although its first program fails, so an empty answer may have a cause too.
         match exit.stderr.trim().lines().next_back() {
             Some(cause) => Err(format!("{failure} ({})", text::escape_controls(cause))),

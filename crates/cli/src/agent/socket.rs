@@ -59,6 +59,7 @@ impl Socket {
             let subject = format!("socket: cannot listen on {}", path.display());
             Failure::input(subject, format!("{problem} choose another path with --socket"))
         };
+
         if is_off(path, http)? {
             return Ok(None);
         }
@@ -68,6 +69,7 @@ impl Socket {
         if !matches!(http, HttpAddress::Off | HttpAddress::At(DEFAULT_HTTP)) {
             return Ok(None);
         }
+
         for path in default_paths {
             match Socket::bind(path).await {
                 Ok(socket) => return Ok(Some(socket)),
@@ -80,6 +82,7 @@ impl Socket {
                 }
             }
         }
+
         if http == HttpAddress::Off {
             let problem = "nobody could reach this agent, because it cannot create a default socket \
                            either; add --socket PATH, or remove --http off";

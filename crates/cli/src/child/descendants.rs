@@ -116,9 +116,11 @@ impl Descendants {
         if self.boot_id != boot_id() || !Process::can_be_read() {
             return;
         }
+
         let (own, mut found) = (std::process::id().cast_signed(), BTreeSet::new());
         // Fails if the caller no longer waits.
         let report = |survivor: &Process| drop(refused.send(survivor.clone()));
+
         // Each further round finds the processes that were started during the previous one.
         for _ in 0..ROUNDS_MAX {
             let mut others: Vec<_> = Process::all()
@@ -127,6 +129,7 @@ impl Descendants {
                 .collect();
             // Parents die first, so that a script does not go on to its next line when its child has died.
             others.sort_by_key(|it| (it.started_ticks, it.id));
+
             let known = found.len();
             // Reading the descriptors of unrelated processes can take long on a busy host, so it comes last.
             for reads_all in [false, true] {
@@ -144,6 +147,7 @@ impl Descendants {
                     break;
                 }
             }
+
             if found.len() == known {
                 // Under `sudo`, only the process group identifies a descendant. Its id may have been reused, which is
                 // acceptable for a warning.

@@ -37,6 +37,7 @@ impl Polled {
     pub(crate) fn events_since(&self, earlier: &Polled, at_ms: u64) -> Vec<Value> {
         let (before, after) = (&earlier.view, &self.view);
         let document = |event: &str, text: String, member: Option<&MemberView>| json!({"event": event, "at_ms": at_ms, "text": text, "member": member});
+
         let mut listed: BTreeMap<&str, &MemberView> =
             before.members.iter().map(|it| (&*it.name, it)).collect();
         let mut events = Vec::new();
@@ -48,11 +49,13 @@ impl Polled {
             };
             events.push(document(event, format!("{name} {what}"), Some(member)));
         }
+
         for name in listed.into_keys() {
             let mut removed = document("removed", format!("{name} is no longer listed"), None);
             removed["name"] = name.into();
             events.push(removed);
         }
+
         let cut_off = partition(after).filter(|_| partition(before).is_none());
         events.extend(cut_off.map(|problem| document("cut_off", problem.message.clone(), None)));
         for mut event in

@@ -236,6 +236,7 @@ impl Agent {
         let request = request.header(CONTENT_TYPE, "application/json").body(Full::new(body));
         let request = request.map_err(|error| Failure::input(path, error))?;
         let (address, response) = self.open(request, deadline).await?;
+
         let deadline = if self.reads_store { LIST_DEADLINE } else { deadline };
         let body = timeout(deadline, Limited::new(response.into_body(), ANSWER_BYTES).collect());
         let problem = match body.await {
@@ -269,6 +270,7 @@ impl Agent {
             None if self.is_socket_only => find_socket(default_paths()).await?,
             address => connect(address.as_ref()).await?,
         };
+
         let host = match &address {
             AgentAddress::Tcp(address) => address,
             AgentAddress::Unix(_) => "localhost",
@@ -277,6 +279,7 @@ impl Agent {
         request.headers_mut().insert(HOST, host);
         let deadline =
             if self.reads_store { deadline + Store::FIRST_SYNC_TIMEOUT } else { deadline };
+
         let exchange = async {
             let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
             // This task does the I/O. It ends with the answer, or with an error that the answer reports too.
@@ -290,6 +293,7 @@ impl Agent {
                     "warning: the agent may not have the cluster's data ({reason}); run `headcount doctor{flags}`"
                 ));
             }
+
             let status = response.status();
             if status.is_success() {
                 return Ok(Ok(response));
@@ -297,6 +301,7 @@ impl Agent {
             let body = Limited::new(response.into_body(), ANSWER_BYTES).collect().await?;
             Ok::<_, Box<dyn Error + Send + Sync>>(Err((status, body.to_bytes())))
         };
+
         match timeout(deadline, exchange).await {
             Ok(Ok(Ok(response))) => Ok((address, response)),
             Ok(Ok(Err((status, body)))) => Err(refusal(&address, status, &body, self)),
@@ -317,6 +322,7 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8], agent: &Agen
         };
         return no_answer(address, &format!("{cause}: {status}"));
     };
+
     let flags = agent.flags();
     // The agent's remedies name HTTP routes. Suggest commands instead.
     let command = match error.code {
@@ -334,6 +340,7 @@ fn refusal(address: &AgentAddress, status: StatusCode, body: &[u8], agent: &Agen
         }
         _ => None,
     };
+
     error.remedy = command.or(error.remedy);
     // After a server error, the agent is stopping or another member does not answer it.
     let failure = if status.is_server_error() { Failure::NoAnswer } else { Failure::Input };

@@ -94,6 +94,7 @@ impl NodeArgs {
             }
             None => variable(TICKET_VARIABLE),
         };
+
         let of_ticket = ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
         let cluster = self.cluster.clone().or_else(|| variable("HEADCOUNT_CLUSTER"));
         let cluster = cluster.or(of_ticket.map(|ticket| ticket.cluster));
@@ -102,6 +103,7 @@ impl NodeArgs {
         if cluster.is_none() && ticket.is_none() && keys.is_none() && key_file.is_none() {
             return Ok(None);
         }
+
         let mut settings = Node::builder(cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned()));
         if let Some(ticket) = ticket {
             settings = settings.ticket(ticket);

@@ -51,6 +51,7 @@ pub(crate) async fn follow(
             }
             Err(failure) => return Err(failure),
         }
+
         sleep(Duration::from_secs(1)).await;
     }
 }

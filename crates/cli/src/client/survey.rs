@@ -132,6 +132,7 @@ impl<'a> Survey<'a> {
             {
                 self.start(member, self.deadline);
             }
+
             let (member, view) = self.running.next().await?;
             match (&view, State::of(&member).is_live()) {
                 (None, false) => continue,

@@ -160,6 +160,7 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
         forget_all_down(&agent, &consent).await?;
         return suggest_remaining(&agent).await;
     };
+
     let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
     if is_live(&view, &name) {
         let problem = "is up; `headcount evict` removes live members, and bans them for an hour. \
@@ -167,6 +168,7 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
                        after a reboot";
         return Err(Failure::input(format!("member {name}"), problem));
     }
+
     let is_member = view.members.iter().any(|member| member.name == name);
     // An older agent names a member without a record only in its problems, whose list may be cut short.
     let is_missing = view.problems.iter().any(|problem| {
@@ -179,6 +181,7 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
             format!("is unknown; `headcount doctor{}` lists missing members", agent.flags());
         return Err(Failure::input(format!("member {name}"), problem));
     }
+
     consent.ask(&format!("{name} will no longer count as missing, and its history ends"))?;
     if forget_names(&agent, std::slice::from_ref(&name)).await?.is_empty() {
         let problem = format!(
@@ -205,8 +208,10 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
     if pending.is_empty() {
         return say("no member is down");
     }
+
     let members = plural(pending.len() as u64, "member");
     consent.ask(&format!("{members} will no longer count as missing, and their history ends"))?;
+
     let (mut forgotten, mut last_progress) = (0, Instant::now());
     loop {
         // A member that has returned in the meantime must not be evicted.
@@ -221,10 +226,12 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
                 (forgotten, last_progress) = (forgotten + 1, Instant::now());
             }
         }
+
         let done = plural(forgotten, "member");
         if pending.is_empty() {
             return say(&format!("forgot {done}{}", ban_notice(agent).await?));
         }
+
         let progress = format!("forgot {done}, {} to go", pending.len());
         if last_progress.elapsed() > FORGET_FOR * 2 {
             return Err(Failure::Unmet(format!(

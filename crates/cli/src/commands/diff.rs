@@ -123,6 +123,7 @@ fn text(
     let order = order(&found, one, other).filter(|_| !is_partition);
     let (one, other) = (&one.view, &other.view);
     let (here, there) = (&one.node, &other.node);
+
     let mut lines = Vec::new();
     for view in [one, other].into_iter().filter(|view| !view.joined) {
         lines.push(format!("NOT JOINED  {} is not part of its cluster", view.node));
@@ -134,6 +135,7 @@ fn text(
     lines.push(terminal.wrap(&summary, 2));
     lines.extend(link.map(|link| terminal.wrap(&link.text, 2)));
     lines.extend(order.map(|order| terminal.wrap(&order, 2)));
+
     for difference in found.iter().take(LINES_MAX) {
         let why = difference.reason(here, there, flags).filter(|_| !is_partition);
         let why = why.map(|why| format!("; {why}")).unwrap_or_default();

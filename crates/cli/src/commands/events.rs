@@ -112,6 +112,7 @@ impl<'a> Past<'a> {
         let members: BTreeMap<_, _> = view.members.iter().map(|it| (&it.name, it)).collect();
         let failures: BTreeMap<_, _> =
             failures.iter().map(|it| ((&it.name, it.at_ms), it)).collect();
+
         let mut all = Vec::new();
         for history in &report.members {
             let (name, member) = (&history.name, members.get(&history.name).copied());
@@ -137,6 +138,7 @@ impl<'a> Past<'a> {
                 });
             }
         }
+
         all.extend(leaders.iter().map(|leader| Past {
             at_ms: leader.since_ms,
             name: &leader.member,
@@ -188,10 +190,12 @@ async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
                 (history.report, history.failures, Vec::new())
             }
         };
+
     let events = Past::all(&report, &failures, &leaders, &view);
     if as_json {
         return events.iter().try_for_each(|past| output::line(&past.document().to_string()));
     }
+
     let terminal = Terminal::now();
     output::line(&heading(&view, &terminal))?;
     let left_out = events.len().saturating_sub(EVENTS_MAX);
@@ -199,6 +203,7 @@ async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
         let events = plural(left_out as u64, "event");
         output::line(&format!("{events} before these: add --json"))?;
     }
+
     let rows = events.iter().skip(left_out);
     let rows = rows.map(|past| {
         let event =

@@ -42,6 +42,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if !json {
         source.suggest_in(&mut view);
     }
+
     let vitals = vitals.of(&name, &view);
     let member = view.members.iter().find(|member| member.name == name);
     // Once the record of a missing member has expired, an older agent names it only in its problems.
@@ -55,6 +56,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }),
         _ => None,
     };
+
     if json {
         match (member, problem) {
             (Some(member), _) => output::json(&Explained { member, vitals, checks })?,
@@ -77,6 +79,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
         output::line(&lines.join("\n"))?;
     }
+
     if is_sure(&view) { Ok(()) } else { Err(Failure::Reported) }
 }
 
@@ -120,6 +123,7 @@ fn text(
         Some(distrust) => vec![distrust],
         None => summary::findings(view).iter().map(|finding| terminal.wrap(finding, 2)).collect(),
     };
+
     // A node whose view cannot be trusted is not shown as up. The record may belong to another process with its name.
     if is_sure(view) || *name != view.node {
         let sign = state.sign().to_string();
@@ -129,6 +133,7 @@ fn text(
         lines.push(terminal.wrap(&format!("  at {address}, {life}"), 2));
         lines.extend(process(vitals).map(|process| terminal.wrap(&format!("  {process}"), 2)));
     }
+
     lines.extend(contact(member, view).map(|contact| terminal.wrap(&format!("  {contact}"), 2)));
     if !member.unreachable_from.is_empty() {
         let from = list(&member.unreachable_from);
@@ -136,6 +141,7 @@ fn text(
     }
     let replaced = successor(member, view).map(|name| format!("  replaced by {name}"));
     lines.extend(replaced.map(|replaced| terminal.wrap(&replaced, 2)));
+
     // The lines above already tell the other kinds.
     let causes = view.problems.iter().filter(|problem| {
         problem.about.as_ref() == Some(name)
@@ -146,6 +152,7 @@ fn text(
     });
     lines.extend(causes.map(|problem| terminal.wrap(&format!("  {}", problem.message), 2)));
     lines.extend(checks.into_iter().flat_map(Checks::lines).map(|line| terminal.wrap(&line, 4)));
+
     for (ago_s, event) in time_line(member) {
         let entry = format!("{:>12} ago  {event}", span(ago_s));
         lines.push(terminal.wrap(&entry, 18));

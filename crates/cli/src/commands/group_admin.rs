@@ -161,6 +161,7 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
     } else if of.is_asynchronous().await {
         of.wait_for_replica(None).await?;
     }
+
     let path = format!("/v1/leaders/{}/resign", escape(group));
     let LeaderView { member, .. } = of.agent.ask(Method::POST, &path, DEADLINE).await?;
     let flags = of.agent.flags();
@@ -169,6 +170,7 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
             "asked {member} to resign; `headcount leaders{flags}` shows who is next"
         ));
     };
+
     match of.wait_for_election(&member).await? {
         Some(leader) if leader == to => output::line(&format!("{to} leads {group}")),
         other => {

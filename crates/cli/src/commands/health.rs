@@ -133,6 +133,7 @@ pub(crate) fn text(
     if let Some(distrust) = distrust(view, terminal) {
         return distrust;
     }
+
     let (level, missing) = (&health.level, unreplaced(health));
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
@@ -148,6 +149,7 @@ pub(crate) fn text(
         "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" | UNKNOWN_LEVEL => Colour::Yellow,
         _ => Colour::Red,
     };
+
     let Counts { all, up, unreachable, suspect, replaced, .. } = Counts::of(view);
     let others = [(suspect, "suspect"), (unreachable, "unreachable")].into_iter();
     let others: String = others
@@ -164,6 +166,7 @@ pub(crate) fn text(
         _ => format!("{up} of {all} members are up{others}{replaced}; {agreement}"),
     };
     let summary = terminal.wrap(&format!("{title}  {summary}"), 2);
+
     let mut lines = vec![summary.replacen(title, &terminal.paint(title, Some(colour)), 1)];
     lines.extend(pending.map(|pending| {
         terminal.wrap(
@@ -179,6 +182,7 @@ pub(crate) fn text(
             ),
         );
     }
+
     let suspects = view.members.iter().filter(|member| State::of(member) == State::Suspect);
     lines.extend(suspects.take(SUSPECTS_MAX).map(|member| terminal.wrap(&sentence(member), 2)));
     lines.extend(describe_all(&view.problems, &view.members, terminal));
@@ -198,6 +202,7 @@ pub(crate) fn text(
         );
         lines.push(terminal.wrap(&own, 2));
     }
+
     if !all_agree {
         lines.push(terminal.reflow(&format!("next: headcount view --census{flags}"), 2));
     }

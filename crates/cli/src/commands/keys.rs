@@ -96,6 +96,7 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
             keys: KeyList::default(),
         },
     };
+
     let keys = match key_file {
         Some(path) => read(&path)?,
         None if new => KeyList { keys: vec![new_key()?], ..KeyList::default() },
@@ -104,10 +105,12 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
         }
         None => earlier.keys,
     };
+
     let seeds = if seed.is_empty() { earlier.seeds } else { seed };
     let first = seeds.first().cloned();
     let ticket = Ticket { cluster: cluster.unwrap_or(earlier.cluster), seeds, keys }.to_text();
     output::line(&ticket)?;
+
     let Some(first) = first else {
         output::note(
             "This ticket names no seed, so give each agent --seed-command, --seed-file or --seed.",

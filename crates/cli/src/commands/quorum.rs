@@ -27,6 +27,7 @@ fn text(quorum: &QuorumView, terminal: &Terminal) -> String {
     let QuorumView { majority, basis, heard, of, need, excess, .. } = quorum;
     let title = if *majority { "QUORUM" } else { "NO QUORUM" };
     let mut lines = Vec::new();
+
     if basis == Basis::Learned.as_str() {
         let text = format!(
             "{title}  none is configured; this node reaches {heard} of the {of} members that it knows"
@@ -45,12 +46,14 @@ fn text(quorum: &QuorumView, terminal: &Terminal) -> String {
             lines.push(terminal.wrap(&format!("  not heard: {}", list(&quorum.silent)), 4));
         }
     }
+
     if *excess > 0 {
         let text = format!("  {} members known, {excess} more than expected", of + excess);
         lines.push(terminal.wrap(&text, 2));
         let next = "next: make some members leave, or restart all with a larger --expected-size";
         lines.push(terminal.wrap(next, 6));
     }
+
     let colour = if *majority { Colour::Green } else { Colour::Red };
     lines.join("\n").replacen(title, &terminal.paint(title, Some(colour)), 1)
 }

@@ -158,6 +158,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
                     return Err(Failure::input("value", problem));
                 }
             }
+
             let time = duration.map(|time| format!("for={}ms", time.as_millis()));
             let path = scope.path(Some(&key)) + &time.unwrap_or_default();
             send(&agent, Method::PUT, &path, bytes.into()).await.map(drop)

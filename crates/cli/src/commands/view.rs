@@ -98,6 +98,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let ViewWithVitals { mut view, doubt, .. } =
         if args.census { with_census(&source).await? } else { source.view_with_vitals().await? };
     let versions = if args.versions { own_versions(&source, &view).await? } else { None };
+
     let (mut answers, mut vectors) = (None, None);
     if args.census {
         if let Some(own) = &versions {
@@ -107,6 +108,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             Some(answers.insert(collect(&source, &view, vectors.as_mut()).await).census.clone());
     }
     let (answers, vectors) = (answers.as_ref(), vectors.as_ref().map(VectorCensus::compare));
+
     if args.json {
         let (views, down_members) =
             (answers.map(|it| &it.views), answers.and_then(|it| it.down.as_ref()));
@@ -129,6 +131,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             [Some(heading), doubt, id, table, versions, next].into_iter().flatten().collect();
         output::line(&lines.join("\n"))?;
     }
+
     let is_wrong = answers.is_some_and(|it| it.census.differ > 0 || it.views.evidence().silent);
     if is_sure(&view) && !is_wrong { Ok(()) } else { Err(Failure::Reported) }
 }
@@ -236,6 +239,7 @@ async fn collect(source: &Source, view: &View, mut vectors: Option<&mut VectorCe
     let (asked, not_asked) = survey.ask_down_members();
     let (mut agree, mut other_ids) = (1, BTreeSet::new());
     let (mut differing, mut unheard) = (BTreeSet::new(), BTreeSet::new());
+
     while let Some(Answer { name, view: answer }) = survey.next().await {
         let Some(answer) = answer else {
             if let Some(vectors) = &mut vectors {
@@ -254,6 +258,7 @@ async fn collect(source: &Source, view: &View, mut vectors: Option<&mut VectorCe
             differing.insert(name);
         }
     }
+
     let some = |names: &BTreeSet<String>| names.iter().take(NAMES_MAX).cloned().collect();
     let census = view.census.clone().unwrap_or_else(|| CensusView {
         agree,

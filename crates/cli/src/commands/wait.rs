@@ -79,6 +79,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         (LOG_INTERVAL, LOG_INTERVAL)
     };
     let (mut shown, mut next_line) = (String::new(), Instant::now() + first_line);
+
     loop {
         let began = Instant::now();
         let missing = match attempt(&args, &source, deadline.max(began + ATTEMPT_MIN)).await {
@@ -91,11 +92,13 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             Err(Failure::Unmet(missing) | Failure::NoAnswer(missing)) => missing,
             Err(failure) => return Err(failure),
         };
+
         let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
             let timeout = format_duration(args.timeout);
             return Err(Failure::Unmet(format!("timed out after {timeout}: {missing}")));
         }
+
         let progress = missing.lines().next().unwrap_or_default();
         if progress != shown && (is_terminal || args.caught_up) && Instant::now() >= next_line {
             remark(&format!("waiting: {progress}"));
@@ -142,6 +145,7 @@ async fn check(
     if let Some(distrust) = distrust(view, &Terminal::PLAIN) {
         return Err(Failure::Unmet(distrust));
     }
+
     let mut live = plural(view.live as u64, "live member");
     // A restarted agent without seeds is alone until its cluster finds it.
     let wanted = args.members.or(args.caught_up.then_some(2));
@@ -155,6 +159,7 @@ async fn check(
         let missing = format!("{node} sees {live}, not {wanted}: {}{down}", names(State::is_live));
         return Err(Failure::Unmet(missing));
     }
+
     if args.caught_up {
         timeout_at(deadline, check_caught_up(source, &view.node)).await.map_err(|_| {
             Failure::Unmet(format!(
@@ -164,6 +169,7 @@ async fn check(
         })??;
         live += ", caught up";
     }
+
     if !args.converged {
         return Ok(live);
     }
@@ -174,6 +180,7 @@ async fn check(
         survey.ask_down_members();
         survey.finish().await;
     }
+
     match (survey.views.is_converged(), partition(view)) {
         (true, None) => Ok(format!("{live}, converged")),
         (true, Some(problem)) => Ok(format!("{live}, converged on this side; {}", problem.message)),

@@ -86,6 +86,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()] {
         signal(kind).map(drop).map_err(|error| Failure::input("signals", error))?;
     }
+
     let Args { agent, lease, commands, state, cleanup, .. } = args;
     let paths = Paths::new(&agent.key(), &commands.group);
     let channel = Channel::inherit().map_err(|error| Failure::input("watchdog", error))?;
@@ -93,6 +94,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
     // The hook of a killed guard holds the lock for a moment. A stop at that moment must still demote the service.
     let least_wait = if resumes { lease } else { Duration::ZERO };
+
     let (rules, seats) = (commands.rules(lease), Seats::new(agent, commands.group.clone()));
     let mut watch = OrphanWatch::new(lease, rules.command_timeout);
     if resumes {
@@ -109,6 +111,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let Some(lock) = takeover.lock(stop(&mut orders)).await? else {
         return Ok(());
     };
+
     let survivors = unfinished::kill(&paths.hook);
     let last = channel.latest(&paths.commands).map(|written| written.record);
     // Each process has random keys.
@@ -117,6 +120,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let path = state.as_ref().unwrap_or(&paths.state);
     let (duty, saver, state_error) =
         open_state_or_ignore(path, state.is_none(), &commands.group, last.is_some())?;
+
     let now = time_since_boot();
     let mut service = Service::new(now, rules, term, last, resumes).with_duty(now, duty);
     let mut warnings = BTreeMap::new();
@@ -130,6 +134,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         say(&commands.group, &warning);
         warnings.insert("programs", vec![printable(&warning)]);
     }
+
     let mut guard = Guard {
         commands,
         seats,
@@ -148,6 +153,7 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
         release: None,
         member: None,
     };
+
     guard.report_survivors(survivors);
     let may_fail = !resumes && !cleanup && state_error.is_none();
     serve(guard, service, orders, follows, may_fail).await?;
@@ -226,6 +232,7 @@ async fn serve(
             why = stop(&mut orders), if !is_stopping => Event::Stop(why),
             () = sleep(service.wake_at().since(time_since_boot())) => Event::Time,
         };
+
         let now = time_since_boot();
         match event {
             Event::Ended(result) => {
@@ -256,6 +263,7 @@ async fn serve(
             Event::Time => {}
         }
     }
+
     guard.saver.is_saved_within(SAVE_DEADLINE).await;
     if guard.is_displaced { Err(already_led(&guard.commands.group)) } else { Ok(()) }
 }

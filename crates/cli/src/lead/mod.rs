@@ -112,11 +112,13 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     check_lease(lease).map_err(|problem| Failure::input("lease", problem))?;
     let rules = commands.rules(lease);
     check_rule(rules.replication.as_ref()).map_err(Failure::Input)?;
+
     let group = &rules.group;
     let paths = Paths::new(&agent.key(), group);
     let locks = agent.keys().into_iter().map(|key| lock_program(&key, group));
     let locks: Vec<Lock> = locks.collect::<Result<_, _>>()?;
     let (signals, mut watch) = (Signals::listen()?, Watch::new(lease, rules.command_timeout));
+
     if cleanup {
         // A guard removes its file when it exits cleanly.
         if matches!(paths.commands.try_exists(), Ok(false)) {
@@ -125,6 +127,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
         watch.stop(time_since_boot());
     }
+
     let member = MemberLock::take(&agent, group, &paths, lease).await?;
     let channel = Channel::create(group);
     let mut supervisor = Supervisor {
@@ -137,6 +140,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         watch,
         stop_reason: None,
     };
+
     let mut order = BEGIN;
     loop {
         supervisor.watch.started(time_since_boot());
@@ -151,6 +155,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
                 continue;
             }
         };
+
         order = RESUME;
         let status = supervisor.wait_for(process, orders).await?;
         match status.code() {

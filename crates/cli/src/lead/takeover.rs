@@ -72,6 +72,7 @@ impl Takeover<'_> {
         let (mut holders, mut warner, mut is_announced) =
             (HOLDERS.into_iter(), JoinSet::new(), false);
         let mut last_seen = None;
+
         loop {
             if let Some(lock) =
                 Lock::take(path).map_err(|error| Failure::input(path.display(), error))?
@@ -89,6 +90,7 @@ impl Takeover<'_> {
             if !std::mem::replace(&mut is_announced, true) {
                 say(group, "waits for the watchdog of an earlier `headcount lead`");
             }
+
             let seen = Progress::of(path);
             let written = channel.latest(path);
             let is_running = last_seen.replace(seen).is_some_and(|last| last != seen);
@@ -97,6 +99,7 @@ impl Takeover<'_> {
                 // The guard runs again, or another waiting guard has taken over.
                 (holders, warner) = (HOLDERS.into_iter(), JoinSet::new());
             }
+
             if watch.is_overdue(time_since_boot(), written) {
                 match holders.next() {
                     Some(subcommand) => kill_holders(path, group, subcommand, seen),
@@ -108,6 +111,7 @@ impl Takeover<'_> {
                     None => {}
                 }
             }
+
             // A stop must not leave a primary to a guard that may have stalled.
             let is_undecided = written.is_some() && !is_running && warner.is_empty();
             tokio::select! {

@@ -126,6 +126,7 @@ impl Action {
                 Verb::Add | Verb::Partition | Verb::Heal => {}
             }
         }
+
         let names = ranges(hosts.iter().map(|host| &*cluster.slots()[*host].name), NAMES_WIDTH);
         Ok(match self.verb {
             Verb::Kill => format!("killed {names}: peers find the ports closed"),

@@ -62,6 +62,7 @@ impl Command {
         let line = line.trim().replacen("power off", "power-off", 1);
         let (name, rest) = line.split_once(SEPARATORS).unwrap_or((&line, ""));
         let (name, mut words) = (main_name(name), words_of(rest));
+
         Ok(match (name, words.len()) {
             ("", 0) => Command::Nothing,
             ("views", 0) => Command::Views,

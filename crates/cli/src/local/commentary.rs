@@ -104,6 +104,7 @@ impl Commentary {
         if !observations.is_empty() || nodes != self.nodes {
             (self.nodes, self.changed_at) = (nodes, Some(Instant::now()));
         }
+
         let mut lines = Vec::new();
         if self.origin.replace(origin) != Some(origin) {
             lines.extend(self.limit.reset());
@@ -118,6 +119,7 @@ impl Commentary {
                 lines.push(observation.line(origin));
             }
         }
+
         if self.changed_at.take_if(|at| at.elapsed() >= cluster.period().min(QUIET_MAX)).is_some() {
             lines.extend(self.limit.reset());
             // A stopped node that still counts as live will soon be declared failed, and a table follows then.

@@ -146,6 +146,7 @@ impl Demo {
                 Step::Leave => self.leave().await?,
             }
         }
+
         self.screen
             .line("end: all views must be equal, and the peers of every node must confirm that")?;
         let mut views = Vec::new();

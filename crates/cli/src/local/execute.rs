@@ -24,6 +24,7 @@ use crate::show::terminal::Terminal;
 /// The command does not apply to a node that it names.
 pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result<String, Refusal> {
     let terminal = Terminal::now();
+
     Ok(match command {
         Command::Nothing | Command::Quit => String::new(),
         Command::Help => HELP.to_owned(),

@@ -41,12 +41,14 @@ pub(crate) async fn run(
     let (cluster, stop) = (SharedCluster::new(cluster), watch::Sender::new(false));
     let server = Server::new(cluster.clone());
     let serving = http::serve(listener, server.routes(), &stop);
+
     if json {
         remark(&text)
     } else {
         output::line(&fitted(&text))?
     }
     output::stop_if_closed()?;
+
     let interact = async {
         // The cluster outlives a terminal that fails.
         if let Some(descriptors) = for_prompt
@@ -63,6 +65,7 @@ pub(crate) async fn run(
         _ = signals.next() => {}
         () = interact => {}
     }
+
     stop.send_replace(true);
     server.stop().await;
     // Requests that take longer end with the process.

@@ -46,6 +46,7 @@ impl Keyboard {
         while !is_foreground() {
             sleep(CHECK_EVERY).await;
         }
+
         let (mut editor, mut printer) =
             Editor::new(names, descriptors).map_err(io::Error::other)?;
         let (requests, mut waiting) = mpsc::channel::<oneshot::Sender<_>>(1);
@@ -55,6 +56,7 @@ impl Keyboard {
                 let _ = reply.send(editor.read());
             }
         })?;
+
         // The printer can block until the next line is requested.
         let (texts, mut unprinted) = mpsc::channel::<String>(TEXTS_MAX);
         thread::Builder::new().name("printer".to_owned()).spawn(move || {
@@ -66,6 +68,7 @@ impl Keyboard {
                 }
             }
         })?;
+
         // Turns Ctrl-Z off. The editor's thread would enter raw mode again before the process has stopped, so that
         // `fg` would return to a broken prompt.
         let settings = tcgetattr(io::stdin())?;

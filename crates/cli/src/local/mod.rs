@@ -111,12 +111,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             "has no effect with the detector observers; add --detector lifeguard, or remove it";
         return Err(Failure::input("--period-max", problem));
     }
+
     // A port in use is reported before the demo.
     let address = args.http.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
     let listener = args.keep.then(|| agent::http::bind("http", address)).transpose()?;
     let has_terminal = io::stdin().is_terminal() && io::stdout().is_terminal();
     let for_prompt =
         (args.keep && has_terminal && !args.json).then(descriptors::LowDescriptors::reserve);
+
     let screen = Screen::new(args.json);
     let pace = if args.fast || !screen.is_live() { Pace::Fast } else { Pace::ForReaders };
     let mut demo = Demo::new(&args, pace, screen);
@@ -128,6 +130,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         (false, _) => output::raw(&fitted(&outcome.summary())),
     }?;
     result?;
+
     if let Some(listener) = listener {
         return keep::run(demo.cluster, listener, for_prompt, program(), args.json).await;
     }

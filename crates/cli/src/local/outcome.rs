@@ -71,6 +71,7 @@ impl Outcome {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "  {title:<16}{result}");
         };
+
         add("converged", format!("{} after the last node started", seconds(self.converged_ms)));
         if let Some(name) = &self.killed {
             // If its port refuses connections, it may be declared failed at once.
@@ -85,6 +86,7 @@ impl Outcome {
                 format!("{name}: {suspected}failed after {failed}, known to all nodes after {all}"),
             );
         }
+
         if let Some(is_fast) = self.fast_crash_detection {
             let how = match is_fast {
                 true => "its closed ports (fast crash detection); a silent host takes 5 periods",
@@ -92,6 +94,7 @@ impl Outcome {
             };
             add("detected by", how.to_owned());
         }
+
         if let Some(ms) = self.returned_ms {
             add("returned", format!("in all views {} after the restart", seconds(Some(ms))));
         }
@@ -103,6 +106,7 @@ impl Outcome {
                 format!("{name}: {acks} peers acknowledged, known to all nodes after {all}"),
             );
         }
+
         add("false failures", self.false_failures.to_string());
         let equal = self.views.windows(2).all(|pair| pair[0].view_id == pair[1].view_id);
         match self.views.first() {

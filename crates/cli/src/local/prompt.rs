@@ -36,6 +36,7 @@ pub(crate) async fn run(
     let mut actions = cluster.actions();
     let mut polls = interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     output::line("Type a command, such as kill, partition or help.")?;
     let mut line = pin!(keyboard.line());
     loop {

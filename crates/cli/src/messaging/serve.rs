@@ -75,23 +75,27 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let command =
         command.ok_or_else(|| Failure::input("command", "is missing; write it after --"))?;
     let command = if format == Format::Serf { command.merging_output() } else { command };
+
     let path =
         format!("/v1/services/{}/serve?require_encryption={}", escape(&args.name), !allow_plain);
     let connection = Connection::new(agent.clone(), Method::POST, path);
     let mut signals = Signals::listen()?;
     log_queue::start(log_queue::Format::Text)?;
+
     let server = Arc::new(Server {
         handler: Handler::new(agent.clone(), format, Subject::Service(args.name.clone())),
         agent,
         command: command.escaping_output(),
         turns: Semaphore::new(args.max_commands.into()),
     });
+
     // As a stream, a reconnection goes on when another branch below is taken.
     let mut events = Box::pin(unfold(connection, |mut it| async { Some((it.next().await, it)) }));
     // The node limits the calls in flight, and each task ends with the time of its call.
     let (mut calls, mut own, mut number) = (JoinSet::new(), String::new(), 0);
     // The connection stays open during the stop, because the agent fails all calls when it closes.
     let mut stop_by = None;
+
     let result = loop {
         if stop_by.is_some() && calls.is_empty() {
             break Ok(());
@@ -123,6 +127,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             () = sleep_until(stop_by.unwrap_or_else(Instant::now)), if stop_by.is_some() => break Ok(()),
         }
     };
+
     if !calls.is_empty() {
         say(&format!("killed the commands of {}", plural(calls.len() as u64, "unanswered call")));
     }

@@ -73,12 +73,14 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let is_strict = command.is_some() && !args.handler.allow_plain;
     let path = format!("/v1/topics/{}?require_encryption={is_strict}", escape(&args.topic));
     let connection = Connection::new(agent.clone(), Method::GET, path);
+
     let mut signals = Signals::listen()?;
     log_queue::start(log_queue::Format::Text)?;
     let (stop_time, unfinished) = match command {
         Some(_) => (STOP_TIME, "killed the running command"),
         None => (EXIT_TIME, "dropped the waiting messages, because the standard output is blocked"),
     };
+
     let subscriber = Subscriber {
         command: command.map(Command::escaping_output),
         handler: Handler::new(agent, args.handler.format, Subject::Topic(args.topic.clone())),
@@ -89,6 +91,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let receiver = tokio::spawn(receive(connection, queue, args.topic, args.json));
     // In a task of its own, so that a blocked standard output cannot delay the exit.
     let mut work = tokio::spawn(subscriber.run(events, stopped));
+
     tokio::select! {
         result = &mut work => {
             result.map_err(|error| Failure::Unmet(error.to_string()))??;
@@ -96,6 +99,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
         signal = signals.next() => say(&format!("{signal}: stopping")),
     }
+
     receiver.abort();
     drop(stop);
     let has_finished = tokio::select! {
@@ -185,6 +189,7 @@ impl Subscriber {
                 }
                 received = events.recv() => received,
             };
+
             let (event, own) = match received {
                 Ok(queued) => queued,
                 Err(RecvError::Lagged(count)) => {
@@ -192,6 +197,7 @@ impl Subscriber {
                 }
                 Err(RecvError::Closed) => return Ok(()),
             };
+
             let mut handling = pin!(self.handle(event, own));
             tokio::select! {
                 biased;

@@ -89,6 +89,7 @@ pub(super) fn headline(report: &ReportView) -> Vec<String> {
     if cluster.members == 0 {
         return lines;
     }
+
     let counted = format!(
         "{}, {}",
         plural(figures.failures, "failure"),
@@ -101,6 +102,7 @@ pub(super) fn headline(report: &ReportView) -> Vec<String> {
         [] => format!("{counted}: too few to estimate a mean time between failures or to recovery"),
         means => format!("{counted}; mean times: {}", means.join(", ")),
     });
+
     let worst = cluster.availability_min_member.as_deref();
     if let (Some(mean), Some(least), Some(worst)) =
         (cluster.availability_mean, cluster.availability_min, worst)
@@ -110,6 +112,7 @@ pub(super) fn headline(report: &ReportView) -> Vec<String> {
         let (mean, least) = (share(mean, *watched_s), share(least, observed_s));
         lines.push(format!("availability: mean {mean}, lowest {least} ({worst})"));
     }
+
     if cluster.members_dropped > 0 || cluster.events_refused > 0 {
         lines.push(format!(
             "history full: {} member histories dropped, {} events not recorded",

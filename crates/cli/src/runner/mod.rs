@@ -132,6 +132,7 @@ impl Command {
         let start_in_shell = |script: &str| {
             start(tokio::process::Command::new("/bin/sh").args(["-c", script]).arg(&self.program))
         };
+
         let started = match self.merges_output {
             // One pipe keeps the order of the two.
             true => start_in_shell(r#"exec "$0" "$@" 2>&1"#),
@@ -144,6 +145,7 @@ impl Command {
             },
         };
         let mut child = started.map_err(|error| format!("{} cannot start: {error}", self.name))?;
+
         let mut writer = JoinSet::new();
         if let Some(mut stdin) = child.take_stdin() {
             // A command need not read its input.
@@ -195,6 +197,7 @@ impl Command {
             }
         })?;
         running.is_answering = true;
+
         let read = async {
             let mut output = Vec::new();
             while let Some(chunk) = chunks.recv().await {
@@ -207,6 +210,7 @@ impl Command {
             let exit = running.child.ended().await.map_err(|error| format!("failed: {error}"))?;
             Ok((output, exit))
         };
+
         let failure = match timeout(time_left.min(self.time_limit), read).await {
             Ok(Ok((output, exit))) => {
                 let Some(failure) = exit.failure() else { return Ok(output) };
@@ -220,6 +224,7 @@ impl Command {
                 "was killed at the time limit of the call; use an event for a longer job".to_owned()
             }
         };
+
         running.child.kill_all();
         let _ = timeout(EXIT_TIME, running.child.ended()).await;
         Err(format!("{} {failure}", self.name))

@@ -22,6 +22,7 @@ impl LinkFault {
         let is_down = |from: &RemoteDocument, to: &RemoteDocument| {
             find(&from.members, &to.node).is_some_and(|member| State::of(member) == State::Down)
         };
+
         let is_lost = |from: &RemoteDocument, to: &RemoteDocument| {
             let reported = find(&view.members, &to.node).is_some_and(|member| {
                 member.unreachable_from.contains(&from.node)
@@ -31,8 +32,10 @@ impl LinkFault {
                 || is_down(from, to)
                 || find(&from.members, &to.node).is_some_and(|it| it.unreachable)
         };
+
         let lost = (is_lost(one, other), is_lost(other, one));
         let is_partition = lost == (true, true) && (is_down(one, other) || is_down(other, one));
+
         let (one, other) = (&one.node, &other.node);
         let text = match lost {
             _ if is_partition => {

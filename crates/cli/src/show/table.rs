@@ -78,11 +78,13 @@ pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
             _ => break,
         }
     }
+
     // The texts that each cut name stands for.
     let mut meanings: BTreeMap<(usize, String), BTreeSet<&str>> = BTreeMap::new();
     for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate().take(NAME_COLUMNS)) {
         meanings.entry((column, cut(&cell.text, widths[column]))).or_default().insert(&cell.text);
     }
+
     let line = |row: &Vec<Cell>| {
         let is_cut = |column: &usize| row[*column].text.width() > widths[*column];
         let cut_columns: Vec<usize> = (0..row.len()).filter(is_cut).collect();
@@ -101,6 +103,7 @@ pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
             _ => align(row, &widths, terminal),
         }
     };
+
     rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -150,8 +153,10 @@ pub(crate) fn fold(mut rows: Vec<Vec<Cell>>, terminal: &Terminal) -> String {
             rows.iter_mut().for_each(|row| drop(row.remove(column)));
         }
     }
+
     let widths = widths(&rows);
     let columns = (1..=widths.len()).rfind(|count| fits(&widths[..*count])).unwrap_or(1);
+
     let mut lines = Vec::new();
     for (index, row) in rows.iter().enumerate() {
         lines.push(match columns {

@@ -91,6 +91,7 @@ impl Terminal {
             .match_indices(' ')
             .map(|(at, _)| at)
             .filter(|at| !commands.iter().any(|command| command.contains(at)));
+
         for (number, end) in spaces.chain([text.len()]).enumerate() {
             let word = &text[start..end];
             let has_command = commands.iter().any(|command| (start..end).contains(&command.start));
@@ -102,6 +103,7 @@ impl Terminal {
                 lines.push(' ');
                 used += 1;
             }
+
             // A longer word continues in the next line.
             for (char, width) in with_widths(word) {
                 if used + width > self.width && !has_command {

@@ -128,6 +128,7 @@ fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {
     let jobs = batch::jobs([a, b].map(|scenario| (scenario, args.seeds.clone())));
     let mut progress = Progress::new(jobs.len());
     let runs = progress.runs();
+
     let mut sides: [Vec<Report>; 2] = [Vec::new(), Vec::new()];
     let mut broken = BTreeMap::new();
     batch::run(
@@ -145,6 +146,7 @@ fn compare(a: &Scenario, b: &Scenario, args: &Args) -> Comparison {
         },
     );
     progress.end();
+
     let [of_a, of_b] = &sides;
     let names: BTreeSet<&String> = sides.iter().flatten().flat_map(|r| r.metrics.keys()).collect();
     let pair = |name: &String| (name.clone(), Pair::of(summary(of_a, name), summary(of_b, name)));

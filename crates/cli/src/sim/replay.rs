@@ -66,10 +66,12 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         let problem = format!("is after the end at {end}; begin earlier");
         return Err(Failure::input(format!("--from {from}"), problem));
     }
+
     let mut simulation = Simulation::new(&scenario, args.seed).map_err(unusable)?;
     let selection =
         Selection { node: args.node.clone(), member: args.member.clone(), from, to: end };
     simulation.record(selection).map_err(|error| Failure::Input(format!("--{error}")))?;
+
     let mut entries = Vec::new();
     while simulation.now() < end {
         simulation.run_until((simulation.now() + STEP).min(end));
@@ -83,6 +85,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             output::stop_if_closed()?;
         }
     }
+
     for (flag, label) in [("--node", &args.node), ("--member", &args.member)] {
         if let Some(label) = label.as_ref().filter(|label| !has(&simulation, label)) {
             let last = simulation.len().saturating_sub(1);
@@ -90,6 +93,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             return Err(Failure::input(format!("{flag} {label}"), problem));
         }
     }
+
     if !args.json {
         return Ok(());
     }

@@ -71,6 +71,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if let Some(name) = args.out.as_ref().and_then(|out| out.file_stem()) {
         name.to_string_lossy().as_ref().clone_into(&mut scenario.name);
     }
+
     let limits = Limits { runs: args.runs, seeds: args.seeds };
     let fails = |scenario: &Scenario, seed: u64| failed_checks(scenario, seed).contains(&check);
     let shrunk = shrink(&scenario, args.seed, limits, fails, |attempt| {
@@ -78,6 +79,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         remark(&format!("run {runs}: still with seed {seed}, {change}"));
     });
     let shrunk = shrunk.map_err(unusable)?;
+
     let (small, seed) = (&shrunk.scenario, shrunk.seed);
     remark(&format!("{check} fails with {}, after {} runs", size(small), shrunk.runs));
     let toml = small.to_toml().map_err(unusable)?;
@@ -88,6 +90,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }
         None => format!("headcount sim run {}.toml --seed {seed}", small.name),
     };
+
     if args.json {
         return output::json(&Found {
             check: &check,

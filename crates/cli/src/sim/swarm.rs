@@ -77,6 +77,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let begun = Instant::now();
     // An invalid setting ends the command before any run.
     args.changes.draw(args.seeds.start).map_err(unusable)?;
+
     let seeds: Vec<u64> = args.seeds.clone().collect();
     let mut progress = Progress::new(seeds.len());
     let runs = progress.runs();
@@ -85,6 +86,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let work = |seed: &u64| {
         batch::play_with_progress(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed }, &runs)
     };
+
     batch::run(&seeds, args.jobs.unwrap_or_else(processors), work, |number, result| {
         if let Ok(report) = &result {
             virtual_s += report.virtual_s;
@@ -106,6 +108,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }));
     });
     progress.end();
+
     failures.sort_by_key(|found| found.seed);
     if let Some(out) = &args.out {
         fs::create_dir_all(out).map_err(|error| {
@@ -114,6 +117,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         })?;
         failures.iter_mut().try_for_each(|found| found.reduce(args, out))?;
     }
+
     let mut checks = BTreeMap::new();
     for found in &failures {
         *checks.entry(found.check.clone()).or_default() += 1;
@@ -121,6 +125,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let (runs, failed) = (seeds.len(), failures.len());
     let wall_s = begun.elapsed().as_secs_f64();
     let swarm = Swarm { runs, failed, checks, judged, met, virtual_s, wall_s, failures };
+
     match args.json {
         true => output::json(&swarm),
         false => output::raw(&fitted(&swarm.describe())),

@@ -146,10 +146,12 @@ fn sweep<'a>(scenarios: &'a [Scenario], args: &Args) -> Result<Sweep<'a>, Failur
         }
         None => seeds_of(scenario),
     };
+
     let mut rows: Vec<Row<'a>> =
         scenarios.iter().map(|scenario| Row::new(scenario, seeds(scenario))).collect();
     let row_of = |job: &Job<'_>| scenarios.iter().position(|s| std::ptr::eq(s, job.scenario));
     let jobs: Vec<Job<'a>> = batch::jobs(scenarios.iter().map(|s| (s, seeds(s))));
+
     let mut progress = Progress::new(jobs.len());
     let runs = progress.runs();
     let mut failures: Vec<(usize, Unexpected<'a>)> = Vec::new();
@@ -170,6 +172,7 @@ fn sweep<'a>(scenarios: &'a [Scenario], args: &Args) -> Result<Sweep<'a>, Failur
         failures.extend(unexpected.map(|unexpected| (number, unexpected)));
     });
     progress.end();
+
     failures.sort_by_key(|(number, _)| *number);
     let mut counts = rows.iter().fold(Counts::default(), |sum, row| sum.and(row.counts));
     counts.wall_s = begun.elapsed().as_secs_f64();
@@ -299,11 +302,13 @@ impl Sweep<'_> {
             cells.extend(counts.cells());
             cells
         };
+
         let row = |row: &Row<'_>| line(row.scenario, row.seeds(), &row.counts);
         let mut rows: Vec<Vec<String>> = self.scenarios.iter().map(row).collect();
         rows.push(line("all", String::new(), &self.counts));
         let mut text = table::figures(titles.map(str::to_owned).to_vec(), rows);
         text.push('\n');
+
         for row in self.scenarios.iter().filter(|row| row.counts.partly_skipped > 0) {
             text.push_str(&format!("{} skipped {}\n", row.scenario, row.skipped_checks.summary()));
         }
@@ -316,6 +321,7 @@ impl Sweep<'_> {
             ));
             text.push_str(&format!("  {}\n", unexpected.replay));
         }
+
         let compared = self.hashes.as_ref().zip(hashes);
         text.extend(compared.map(|(comparison, file)| comparison.describe(file)));
         text

@@ -58,10 +58,12 @@ impl KeptPeers {
         if is_alone {
             self.silence = Some((self.silence.map_or(now, |(first, _)| first), now));
         }
+
         let ended = view.members.iter().filter(|member| has_ended(member, view));
         for member in ended {
             self.peers.remove(&member.name);
         }
+
         let kept = self.silent_names(view, now);
         if !is_alone {
             self.peers.retain(|name, _| kept.contains(name));
@@ -74,6 +76,7 @@ impl KeptPeers {
             }
             self.silence.take_if(|_| kept.is_empty());
         }
+
         for before in kept.iter().filter_map(|name| self.peers.get(name)) {
             put_back(before, view, selector.fails_open);
         }

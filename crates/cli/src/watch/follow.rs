@@ -90,6 +90,7 @@ async fn read_views(
     let mut views = RecentViews::default();
     let (mut kept_peers, mut keeping) = (KeptPeers::default(), Condition::default());
     let mut kept_selection: Option<KeptSelection> = None;
+
     loop {
         let begun = Instant::now();
         let mut needed = handled.borrow().clone();
@@ -97,6 +98,7 @@ async fn read_views(
         needed.extend(sender.borrow().iter().flat_map(|it| it.selection.members.keys().cloned()));
         let read = read_view(agent, &selector, &mut views, &needed).await;
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
+
         let read = read.and_then(|read| {
             let Reading { view, is_alone, ended, .. } = &read;
             trust.release(ended);
@@ -118,6 +120,7 @@ async fn read_views(
             })?;
             Ok(read)
         });
+
         let interval = match read {
             Ok(Reading { mut view, is_alone, gone_peers, agent_info, .. }) => {
                 waiting.clear("the agent answers, and its view can be trusted");
@@ -126,11 +129,13 @@ async fn read_views(
                 if !selector.fails_open {
                     report_kept(&mut keeping, &kept);
                 }
+
                 let forgotten = trust.forgotten().filter(|member| !kept.contains(&member.name));
                 let mut selection = selector.select(view, forgotten);
                 let exceptions = agent_info
                     .map(|agent_info| fail_open.narrow(&mut selection, &agent_info, begun));
                 let exceptions = exceptions.unwrap_or_default();
+
                 report_addresses(&mut addresses, &selection.without_address);
                 report_exceptions(&mut holding, &mut failing, &exceptions);
                 let selection = Arc::new(selection);
@@ -147,6 +152,7 @@ async fn read_views(
                 RETRY_INTERVAL
             }
         };
+
         // The view of a large cluster is expensive, so the agent spends at most half of its time on it.
         sleep(begun.elapsed().min(PAUSE_MAX)).await;
         let _ = timeout(interval, event.notified()).await;

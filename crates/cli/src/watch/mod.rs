@@ -186,14 +186,17 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if let Some(shipped) = args.print_template {
         return output::raw(shipped.source());
     }
+
     args.check_format()?;
     let fails_open = args.fails_open()?;
     let command = Command::new(&args.command, args.command_timeout)?;
     let file = args.file()?;
     let has_earlier_file = file.as_ref().is_some_and(RenderedFile::has_contents);
     let handler = Handler::new(file, command, args.format);
+
     let (mut signals, hangups) = (Signals::listen()?, signals::hangups()?);
     log_queue::start(log_queue::Format::Text)?;
+
     let selector = Selector {
         filter: args.filter,
         address_tag: args.address_tag,
@@ -208,6 +211,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             tokio::spawn(handle_changes(selections, handler, Schedule::new(args.coalesce), hangups))
         }
     };
+
     tokio::select! {
         result = &mut work => result.map_err(|error| Failure::Unmet(error.to_string()))?,
         signal = signals.next() => {
@@ -257,6 +261,7 @@ async fn handle_changes(
     let mut child_exits = signals::child_exits()?;
     // A script may wait for the file to appear. So no placeholder is written while the first view is on its way.
     let mut recheck_at = Instant::now() + RECHECK_INTERVAL;
+
     loop {
         tokio::select! {
             biased;

@@ -65,6 +65,7 @@ impl Selector {
                 *member = with_status(member, "failed");
             }
         }
+
         let (mut members, mut without_address) = (Members::new(), Vec::new());
         let Selector { filter, .. } = self;
         let is_wanted = |member: &MemberView| match self.fails_open {
@@ -74,6 +75,7 @@ impl Selector {
         let own_ip = view.members.iter().find(|it| it.name == view.node).map(|it| it.address.ip());
         let listed = view.members.iter().filter(|member| is_wanted(member)).cloned();
         let forgotten = forgotten.filter(|member| is_wanted(&with_status(member, "failed")));
+
         for view in listed.chain(forgotten.map(|member| with_status(member, FORGOTTEN))) {
             match self.address_tag.as_deref().map(|key| endpoint(&view, key, own_ip)) {
                 Some(None) if self.fails_open && !is_serving(&view) => {}

@@ -70,6 +70,7 @@ async fn get(
     let mut request = request.map_err(|error| format!("cannot make the request: {error}"))?;
     // This replaces the headers of the same names.
     request.headers_mut().extend(headers.iter().cloned().collect::<HeaderMap>());
+
     let invalid = |error: hyper::Error| format!("no valid HTTP answer: {error}");
     let (client_end, relay_end) = duplex(BUFFER_BYTES);
     // As tolerant as curl, because many health ports are shell scripts.
@@ -82,6 +83,7 @@ async fn get(
         .ignore_invalid_headers_in_responses(true)
         .handshake(TokioIo::new(client_end));
     let (mut sender, connection) = handshake.await.map_err(invalid)?;
+
     let exchange = async {
         let response = sender.send_request(request).await.map_err(invalid)?;
         let status = response.status();
@@ -96,12 +98,14 @@ async fn get(
         }
         Ok(())
     };
+
     // Some services answer without waiting for the request. hyper refuses bytes that arrive before it has written.
     let relay = async {
         let mut relay_end = BufReader::new(relay_end);
         let _ = relay_end.fill_buf().await;
         let _ = copy_bidirectional(&mut relay_end, &mut stream).await;
     };
+
     // Not a task of its own, so that the timeout closes the connection. The exchange reports its errors too.
     let transfer = async {
         let _ = tokio::join!(connection, relay);

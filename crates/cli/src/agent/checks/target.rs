@@ -45,6 +45,7 @@ impl Target {
             }
             _ => return Err(not_a_url()),
         };
+
         // An unescaped `/` in a password would turn the credentials into the host and path, which are shown.
         if text.matches('@').count() != authority.as_str().matches('@').count() {
             return Err("has an @ after its host; write %40 for it, and percent-encode passwords"
@@ -54,6 +55,7 @@ impl Target {
             Some((credentials, host)) => (Some(credentials), host),
             None => (None, authority.as_str()),
         };
+
         if authority.host().is_empty() {
             return Err(format!("has no host; {EXAMPLES}"));
         }
@@ -62,6 +64,7 @@ impl Target {
             None if is_http && host == authority.host() => 80,
             _ => return Err(format!("needs a port from 1 to 65535; {EXAMPLES}")),
         };
+
         let has_path = !matches!(uri.path(), "" | "/");
         if !is_http && (has_path || uri.query().is_some() || credentials.is_some()) {
             return Err(format!("has more than a host and a port after tcp://; {EXAMPLES}"));

@@ -31,12 +31,14 @@ pub(super) async fn checks_of(
     if name == app.node.name() {
         return Ok(Json(app.serving.view()));
     }
+
     let conflict =
         |code, message, remedy| Refusal::explained(StatusCode::CONFLICT, code, message, remedy);
     if let Some(member) = app.node.member(&name).filter(|member| !member.is_live()) {
         let message = format!("{name} is {}", member.status().as_str());
         return Err(conflict(Code::NotLive, message, "only live members answer"));
     }
+
     let reply = app.node.try_call_within(&name, CHECKS_SERVICE, "", CHECKS_DEADLINE).await;
     let message = match reply {
         Ok(reply) => match serde_json::from_slice(&reply) {

@@ -90,6 +90,7 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
             flags.push(flag);
         }
     }
+
     let matches = command.try_get_matches_from(flags);
     let args = matches.and_then(|matches| Args::from_arg_matches(&matches));
     // The only two flags that exclude each other.
@@ -97,6 +98,7 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
         let problem = "exclude each other; remove one of them";
         Failure::input("HEADCOUNT_VOTER and HEADCOUNT_EXPECTED_SIZE", problem)
     })?;
+
     args.options.ticket = variables.remove(TICKET_VARIABLE);
     args.options.keys = variables.remove(KEYS_VARIABLE);
     variables.remove(AGENT_VARIABLE);

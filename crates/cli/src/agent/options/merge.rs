@@ -19,6 +19,7 @@ impl Options {
             true => (lower.keys, lower.key_file),
             false => (self.keys, self.key_file),
         };
+
         Options {
             name: self.name.or(lower.name),
             cluster: self.cluster.or(lower.cluster),

@@ -66,6 +66,7 @@ impl Options {
         if let Some(members) = self.bootstrap_expect {
             builder = builder.bootstrap_expect(members);
         }
+
         if let Some(ticket) = self.ticket {
             builder = builder.ticket(ticket);
         }
@@ -78,6 +79,7 @@ impl Options {
         if self.plain == Some(true) {
             builder = builder.plain();
         }
+
         if let Some(name) = self.name {
             builder = builder.name(name);
         }
@@ -96,6 +98,7 @@ impl Options {
         if let Some(zone) = self.zone {
             builder = builder.zone(zone);
         }
+
         if let Some(file) = self.state {
             builder = builder.state_file(file);
         }
@@ -120,6 +123,7 @@ impl Options {
         if let Some(period_max) = self.period_max {
             builder = builder.config(|config| config.period_max = period_max);
         }
+
         if let Some(detector) = self.detector {
             builder = builder.detector(detector);
         }
@@ -132,12 +136,14 @@ impl Options {
         if let Some(peers) = self.fanout {
             builder = builder.fanout(peers);
         }
+
         if !self.voter.is_empty() {
             builder = builder.voters(self.voter.clone());
         }
         if let Some(size) = self.expected_size {
             builder = builder.expected_size(size);
         }
+
         if let Some(bytes) = self.datagram_budget {
             builder = builder.datagram_budget(bytes);
         }

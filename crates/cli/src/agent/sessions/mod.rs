@@ -187,6 +187,7 @@ impl Sessions {
                 "this agent is leaving; use another agent".to_owned(),
             ));
         }
+
         if state.live.get(id).is_some_and(|session| !session.node.condition().running) {
             state.live.remove(id);
         }
@@ -199,6 +200,7 @@ impl Sessions {
                 "another process uses the name {id} now; choose another id"
             )));
         }
+
         let new = !state.live.contains_key(id);
         match state.live.get_mut(id) {
             Some(session) => session.apply(settings).await?,
@@ -226,6 +228,7 @@ impl Sessions {
                 state.live.insert(id.to_owned(), session);
             }
         }
+
         self.update_counts(&state);
         self.inner.deadlines_changed.notify_one();
         let info = state.live.get(id).map(|session| self.show(id, session));
@@ -244,6 +247,7 @@ impl Sessions {
                 "the limit of {sessions_max} sessions is reached; {fix}"
             )));
         }
+
         let agent = &self.inner.agent;
         let agent_zone = || agent.own().map(|own| own.zone().to_owned()).unwrap_or_default();
         let published = Published {
@@ -252,6 +256,7 @@ impl Sessions {
             serving: settings.serving.unwrap_or_default(),
             load: settings.load,
         };
+
         let mut builder = self.inner.template.clone().name(id).serving(published.serving);
         builder = builder.zone(&published.zone).tags(published.tags.clone());
         builder = builder.seeds([agent.address()]);
@@ -261,6 +266,7 @@ impl Sessions {
         if let Some(load) = settings.load {
             builder = builder.load(load);
         }
+
         let node = builder.start().await?;
         node.borrow_settings_of(agent).await?;
         let ttl = settings.ttl.unwrap_or(routes::DEFAULT_TTL);
@@ -410,6 +416,7 @@ impl Live {
                 "zone: a session cannot change its zone from {zone:?}; DELETE it first"
             )));
         }
+
         if let Some(mut tags) = settings.tags {
             tags.extend(
                 self.published
@@ -431,6 +438,7 @@ impl Live {
             self.node.set_load(settings.load).await?;
             self.published.load = settings.load;
         }
+
         self.ttl = settings.ttl.unwrap_or(self.ttl);
         self.expires = Instant::now() + self.ttl;
         Ok(())

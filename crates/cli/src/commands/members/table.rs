@@ -76,6 +76,7 @@ pub(super) fn members(
         Selection::Troubled => ROWS_MAX,
         Selection::All | Selection::Matching(_) => usize::MAX,
     };
+
     let mut rows = Vec::new();
     if wide {
         rows.push(WIDE_TITLES.map(Cell::from).to_vec());
@@ -85,6 +86,7 @@ pub(super) fn members(
         Selection::Troubled | Selection::All => true,
     };
     rows.extend(gone(view).filter(|_| with_gone).map(|gone| gone_row(gone, wide)));
+
     let mut more = Vec::new();
     for group in members.chunk_by(|(one, _), (other, _)| one == other) {
         let shown = group.iter().take(rows_max);
@@ -99,6 +101,7 @@ pub(super) fn members(
     if rows.len() == usize::from(wide) {
         return matches!(selection, Selection::Matching(_)).then(|| "no member matches".to_owned());
     }
+
     let mut text = match (wide, terminal.height) {
         (false, _) => fit_cells(&rows, terminal),
         (true, Some(_)) => fold(rows, terminal),

@@ -99,6 +99,7 @@ impl Views {
                 None => columns.push((vec![name], statuses)),
             }
         }
+
         let worst = |statuses: &[Status]| statuses.iter().map(|(state, _)| *state).min();
         columns.sort_by_key(|(_, statuses)| worst(statuses));
         if rows.len() > 1 {
@@ -109,6 +110,7 @@ impl Views {
                 rows.iter().position(is_own).unwrap_or(rows.len())
             });
         }
+
         let names_width = terminal.width / (columns.len() + 1).min(5);
         let label = |names: &[&str], width| ranges(names.iter().copied(), width);
         let mut table = vec![vec![Cell::from("seen by")]];
@@ -120,6 +122,7 @@ impl Views {
             let column = [label(&names, width).into()].into_iter().chain(cells);
             table.iter_mut().zip(column).for_each(|(row, cell)| row.push(cell));
         }
+
         let whole = fit_cells(&table, &Terminal { width: usize::MAX, ..Terminal::PLAIN });
         // A name that is cut short may look like another one.
         let fits = |line: &str| line.width() <= terminal.width && !line.contains('…');
@@ -159,6 +162,7 @@ impl Views {
         let Some(entry) = self.entry(row, name).map(|number| &self.entries[number]) else {
             return (State::Left, "unknown".to_owned());
         };
+
         let mut remarks = Vec::new();
         if let Some(cut) = self.unreachable_from.get(name) {
             match row.observers.iter().filter(|observer| cut.contains(**observer)).count() {
@@ -169,6 +173,7 @@ impl Views {
                 _ => remarks.push("partially reachable".to_owned()),
             }
         }
+
         if let Some(serving) = &entry.serving {
             remarks.extend((serving != "serving").then(|| serving.replace('_', " ")));
             let all = self.members.get(name).into_iter().flatten().map(|it| &self.entries[*it]);
@@ -182,6 +187,7 @@ impl Views {
                 }
             }
         }
+
         let state = match entry.status.as_str() {
             "failed" => State::Down,
             "suspect" => State::Suspect,

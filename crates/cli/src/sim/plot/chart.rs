@@ -47,6 +47,7 @@ impl Chart<'_> {
             Shape::Amount => Axis::new(highest, bottom, TOP),
             Shape::Decades => Axis::decades(values(), bottom, TOP),
         };
+
         let mut svg = open(HEIGHT, self.title, &self.described());
         for (shown, at) in y.ticks(factor) {
             let right = WIDTH - RIGHT;
@@ -57,6 +58,7 @@ impl Chart<'_> {
                 at + 4.0,
             ));
         }
+
         svg.push_str(&x_axis(&x, HEIGHT - BOTTOM, TOP, self.x));
         let middle = (TOP + HEIGHT - BOTTOM) / 2.0;
         svg.push_str(&format!(
@@ -64,6 +66,7 @@ impl Chart<'_> {
              text-anchor=\"middle\">{}</text>\n",
             escape(self.y)
         ));
+
         for (i, curve) in self.curves.iter().enumerate() {
             let path = match self.shape {
                 Shape::Decades => lines(&curve.points, &x, &y),

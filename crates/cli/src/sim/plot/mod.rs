@@ -88,6 +88,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         let problem = "is the scenario itself; name an HTML file, such as report.html";
         return Err(Failure::input(format!("--out {}", args.out.display()), problem));
     }
+
     let seeds = args.seed.map_or(args.seeds.clone(), |seed| seed..seed + 1);
     let observer = observer(&scenario, args)?;
     let jobs = batch::jobs([(&scenario, seeds.clone())]);
@@ -95,6 +96,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let runs = progress.runs();
     let work =
         |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == seeds.start, &runs);
+
     let (mut stories, mut broken, mut passed) = (Vec::new(), Vec::new(), 0);
     let (mut replay, mut failures) = (String::new(), Vec::new());
     let mut skipped_checks = SkippedChecks::default();
@@ -122,6 +124,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         },
     );
     progress.end();
+
     stories.sort_by_key(|story| story.seed);
     failures.sort_by_key(|(seed, _)| *seed);
     let plot = Plot {
@@ -139,10 +142,12 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         stories,
         failures,
     };
+
     fs::write(&args.out, page::html(&plot, &replay)).map_err(|error| {
         let problem = format!("cannot be written: {error}; name another file");
         Failure::input(format!("--out {}", args.out.display()), problem)
     })?;
+
     if let Some((seed, Check { name, .. })) = plot.failures.first() {
         let (failed, runs) = (plot.stories.len() - passed, plot.stories.len());
         remark(&format!(
@@ -154,6 +159,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     if !args.json && Terminal::now().height.is_some() {
         remark("open this file in a browser:");
     }
+
     match args.json {
         true => output::json(&plot)?,
         false => output::line(&plot.page)?,

@@ -134,6 +134,7 @@ fn members(plot: &Plot<'_>) -> String {
     if shown.is_empty() {
         return String::new();
     }
+
     let who = match plot.observer {
         Some(observer) => format!("As {observer} saw the members"),
         None => "Each strip shows the share of nodes that saw the member in each status".to_owned(),
@@ -146,6 +147,7 @@ fn members(plot: &Plot<'_>) -> String {
     };
     let text = format!("{who}, in the run with seed {}.{rest}", story.seed);
     let title = "How members were seen";
+
     let key = |status: &&str| {
         format!(
             "<li><svg class=\"key\" viewBox=\"0 0 32 10\" aria-hidden=\"true\">\

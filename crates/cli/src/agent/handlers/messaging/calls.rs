@@ -59,13 +59,16 @@ pub(super) async fn call(
         }
     }
     let filter = Filter::from_query(parameters).map_err(Refusal::invalid)?;
+
     if !app.node.is_ready() {
         return Err(not_joined());
     }
     let permit = app.messaging.admit()?;
+
     let cluster = app.fresh_view(Duration::MAX).await;
     let warning =
         Distrust::of(&cluster).map(|it| format!("{}: {}", it.title(), it.sentence(&cluster)));
+
     let (mut selected, mut down, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
     for view in cluster.members {
         let state = MemberState::of(&view);
@@ -82,6 +85,7 @@ pub(super) async fn call(
             }
         }
     }
+
     let members: BTreeSet<_> = selected.iter().map(|it| it.name().to_string()).collect();
     let late_at = Instant::now() + deadline;
     let results = app.node.call_each(&selected, &service, payload, deadline);

@@ -86,11 +86,13 @@ impl Services {
         if call.body.len() > PAYLOAD_BYTES {
             return Err(format!("the request exceeds {PAYLOAD_BYTES} bytes"));
         }
+
         // Random, so that an answer from before a restart of the agent fits no call.
         let id = format!("{:016x}", RandomState::new().hash_one(()));
         let (reply, answer) = oneshot::channel();
         self.lock().waiting.insert(id.clone(), reply);
         let _waiting = Waiting { services: self, id: id.clone() };
+
         let time_ms =
             u64::try_from(limit.saturating_sub(ANSWER_TIME).as_millis()).unwrap_or(u64::MAX);
         let call = IncomingCall {
@@ -101,6 +103,7 @@ impl Services {
         };
         // If this fails, the channel is closed.
         let _ = client.send(call).await;
+
         tokio::select! {
             biased;
             Ok(answer) = answer => answer,

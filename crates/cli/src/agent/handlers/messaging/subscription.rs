@@ -86,6 +86,7 @@ impl Subscription {
             if start_deadline.is_none() && !self.ready.is_empty() {
                 return self.ready.pop_front();
             }
+
             tokio::select! {
                 biased;
                 Some(Ok((name, has_all))) = self.fetches.join_next() => {
@@ -157,6 +158,7 @@ impl Subscription {
             let total = skipped.entry(member).or_default();
             *total = total.saturating_add(count);
         };
+
         while let Some(item) = first.take().or_else(|| self.messages.next().now_or_never()?) {
             let (Published::Message { member, .. } | Published::Missed { member, .. }) = &item;
             // The keys of a new member can arrive before the next snapshot of the members.
@@ -178,6 +180,7 @@ impl Subscription {
                 Published::Missed { member, count } => skip(member, count),
             }
         }
+
         let report = |(member, count): (Name, u64)| TopicEvent::Skipped {
             member: member.to_string(),
             count,

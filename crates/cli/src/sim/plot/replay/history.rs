@@ -62,6 +62,7 @@ pub(in crate::sim::plot) fn record(
     let every = simulation.len().div_ceil(OBSERVERS_MAX);
     let mut steps = steps.skip_while(|step| duration_ms / step > TICKS_MAX / every as u64);
     let mut step_ms = steps.next().unwrap_or(duration_ms);
+
     let mut recorder = Recorder::default();
     let (mut verdicts, mut judged) = (Vec::new(), Vec::new());
     simulation.follow_updates();
@@ -88,11 +89,13 @@ pub(in crate::sim::plot) fn record(
         }
     }
     verdicts.dedup_by_key(|(_, verdict)| *verdict);
+
     let mut frames = recorder.frames(step_ms, duration_ms);
     while json_bytes(&frames) > FRAMES_BYTES_MAX && step_ms < duration_ms {
         step_ms *= 2;
         frames = recorder.frames(step_ms, duration_ms);
     }
+
     History {
         duration_ms,
         step_ms,
@@ -148,15 +151,18 @@ impl Recorder {
             }
         }
         self.nodes = simulation.len();
+
         if observer == self.observers.len() {
             let label = simulation.label(node).unwrap_or_default().to_owned();
             self.observers.push(Observer { label, ..Observer::default() });
         }
         let row = &mut self.observers[observer];
+
         let mut fingerprint = views::fingerprint_with_reach(simulation, node);
         if fingerprint.is_some() && fingerprint == row.fingerprint {
             return;
         }
+
         let mut states = vec![0; self.members.len()];
         for member in views::members(simulation, node) {
             if let Some(&number) = self.numbers.get(member.name().as_str()) {
@@ -165,6 +171,7 @@ impl Recorder {
             // The member can become reachable without a change of the table.
             fingerprint = fingerprint.filter(|_| !(member.is_live() && member.is_unreachable()));
         }
+
         for (number, state) in states.iter().enumerate() {
             if row.states.get(number).unwrap_or(&0) != state {
                 self.changes.push((at_ms, (number as u32, observer as u32), *state));

@@ -67,6 +67,7 @@ fn fault(fault: &impl Serialize, at: Duration, until: Option<Duration>) -> Value
             list.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         labels.join(", ")
     };
+
     let sides: Vec<String> = fields["sides"].as_array().into_iter().flatten().map(labels).collect();
     let number = |field: &str, what: &str| match fields[field].as_u64() {
         Some(count @ 1..) => format!("{count} {what}"),
@@ -79,6 +80,7 @@ fn fault(fault: &impl Serialize, at: Duration, until: Option<Duration>) -> Value
         number("count", "more"),
     ];
     let targets: Vec<String> = targets.into_iter().filter(|text| !text.is_empty()).collect();
+
     let mut text = fields["kind"].as_str().unwrap_or_default().replace('_', " ");
     for (word, nodes) in [
         ("of", targets.join(" and ")),
@@ -89,6 +91,7 @@ fn fault(fault: &impl Serialize, at: Duration, until: Option<Duration>) -> Value
             text += &format!(" {word} {nodes}");
         }
     }
+
     let ms = |time: Duration| time.as_micros().div_ceil(1_000) as u64;
     json!({ "at_ms": ms(at), "until_ms": until.map(ms), "text": text })
 }

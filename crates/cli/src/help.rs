@@ -32,8 +32,8 @@ const REST: &str = "Other commands";
 /// # Errors
 /// The arguments are invalid, or ask for help.
 pub(crate) fn parse(program: Command) -> Result<ArgMatches, clap::Error> {
-    let (program, terminal) =
-        (grouped(program).mut_subcommand("agent", with_headings), Terminal::now());
+    let program = grouped(program).mut_subcommand("agent", with_headings);
+    let terminal = Terminal::now();
     // By this width, clap decides whether a description begins beside its flag or below it.
     let program =
         if terminal.height.is_some() { program.term_width(terminal.width) } else { program };

@@ -76,7 +76,8 @@ impl<L: Listener> Listener for Connections<L> {
     async fn accept(&mut self) -> (Connection<L::Io>, L::Addr) {
         let (stream, peer) = self.listener.accept().await;
         let permit = self.make_room().await;
-        let (idle, activity) = (Box::pin(sleep(IDLE_TIMEOUT)), SharedActivity::new());
+        let idle = Box::pin(sleep(IDLE_TIMEOUT));
+        let activity = SharedActivity::new();
         self.open.push(activity.clone());
         (Connection { stream, idle, is_overdue: false, activity, _permit: permit }, peer)
     }
@@ -112,7 +113,8 @@ pub(crate) struct SharedActivity(Arc<Mutex<Activity>>);
 
 impl SharedActivity {
     fn new() -> SharedActivity {
-        let (last_io, waker) = (Instant::now(), Waker::noop().clone());
+        let last_io = Instant::now();
+        let waker = Waker::noop().clone();
         let activity = Activity { phase: Phase::Idle, last_io, closed: false, waker };
         SharedActivity(Arc::new(Mutex::new(activity)))
     }

@@ -77,7 +77,8 @@ pub(crate) async fn watch(node: Node) {
     while timeout(FOLLOWER_INTERVAL, node.stopped()).await.is_err() {
         let mut before = std::mem::take(&mut alone);
         for leader in LeaderView::all(&node) {
-            let (problem, reporter) = (leader.problem(), before.remove(&leader.group));
+            let problem = leader.problem();
+            let reporter = before.remove(&leader.group);
             match &reporter {
                 Some(reporter) if leader.member == node.name() => reporter.set(problem.clone()),
                 Some(reporter) => reporter.set_without_log(problem.clone()),

@@ -22,7 +22,8 @@ fn statuses(node: &Node) -> impl Iterator<Item = (String, Status)> {
 
 /// The groups that need an operator, and why. Only a group that `is_stuck` is advised to accept a loss.
 pub(crate) fn problems(node: &Node, is_stuck: impl Fn(&str) -> bool) -> Vec<(String, Problem)> {
-    let (mut problems, mut failures) = (Vec::new(), warnings::failures(node));
+    let mut problems = Vec::new();
+    let mut failures = warnings::failures(node);
     for (group, status) in statuses(node) {
         if let Some(problem) = problem(&group, &status, is_stuck(&group)) {
             if problem.is(ProblemKind::GroupPaused) || problem.is(ProblemKind::NoLeader) {
@@ -142,7 +143,8 @@ fn why_no_failover(leader: &str, status: &Status) -> Option<(String, String)> {
         ));
     }
     let lags = ready.iter().map(|host| status.members[host].lag.unwrap_or_default().bytes);
-    let (least, limit) = (lags.min()?, rule.max_lag?);
+    let least = lags.min()?;
+    let limit = rule.max_lag?;
     (least > limit).then(|| {
         let why =
             format!("every replica is at least {least} bytes behind, and --max-lag is {limit}");
@@ -151,7 +153,8 @@ fn why_no_failover(leader: &str, status: &Status) -> Option<(String, String)> {
 }
 
 fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
-    let (hosts, word) = (list(&status.waits_for), shell_word(group));
+    let hosts = list(&status.waits_for);
+    let word = shell_word(group);
     let (why, remedy) = match status.obstacle? {
         Obstacle::NoFounder => (
             format!("it is new, and none of {hosts} is a healthy primary"),

@@ -27,7 +27,8 @@ pub(super) async fn watch(
 
     let mut events = node.events();
     let ready_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    let (mut adopted, reporter) = (node.parameters(), node.problem_reporter());
+    let mut adopted = node.parameters();
+    let reporter = node.problem_reporter();
     reporter.set(problem(adopted, detection_time, period, detector));
 
     // Any event will do, because a gap may hide the change of the settings.

@@ -81,7 +81,8 @@ async fn serve(
     let mut listeners = Listeners::bind(http, options.observe())?;
     listeners.socket = Socket::open(options.socket(), http, &default_paths()).await?;
 
-    let (template, sessions_max) = (options.session_template(), options.sessions());
+    let template = options.session_template();
+    let sessions_max = options.sessions();
     let startup = Startup::read(options.checks(), options.state().map(DrainFile::beside));
     let mut builder = options.clone().builder().serving(startup.serving());
     if let Some(note) = startup.inherited_drain() {
@@ -104,7 +105,8 @@ async fn serve(
     }
 
     let serving = ServingControl::start(&node, startup);
-    let (variables, reloads) = (node.problem_reporter(), node.problem_reporter());
+    let variables = node.problem_reporter();
+    let reloads = node.problem_reporter();
     variables.set(unknown_variables(&configuration));
     let sessions = Sessions::start(node.clone(), template, options.is_advertised(), sessions_max);
     let contest = AgentArbiter::start(&node, &options).await?;

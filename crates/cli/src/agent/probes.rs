@@ -78,7 +78,8 @@ async fn leads(
     State(app): State<Arc<App>>,
     Path(group): Path<String>,
 ) -> (StatusCode, &'static str) {
-    let (node, leases) = (&app.node, &app.leases);
+    let node = &app.node;
+    let leases = &app.leases;
     let is_kept = |token| {
         leader(node, &group).is_none_or(|leader| leader.token <= token)
             && GroupView::of(node, &group)

@@ -47,7 +47,8 @@ fn encode(
     help: &str,
     metric: &impl EncodeMetric,
 ) -> fmt::Result {
-    let (name, help) = (format!("process_{name}"), format!("{help}."));
+    let name = format!("process_{name}");
+    let help = format!("{help}.");
     metric.encode(encoder.encode_descriptor(&name, &help, None, metric.metric_type())?)
 }
 

@@ -22,7 +22,8 @@ pub(crate) async fn notify(node: Node) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     let interval = sd_notify::watchdog_enabled()
         .map_or(STATUS_INTERVAL, |timeout| STATUS_INTERVAL.min(timeout / FEEDS_PER_TIMEOUT));
-    let (mut is_announced, mut has_failed) = (false, false);
+    let mut is_announced = false;
+    let mut has_failed = false;
     loop {
         let sent =
             send(socket.clone(), status(&node), !is_announced, is_healthy(&node.condition())).await;

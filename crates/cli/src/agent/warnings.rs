@@ -17,7 +17,8 @@ const LIFETIME: Duration = Duration::from_secs(5);
 
 /// Replaces the findings of this member in a group.
 pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Duration) {
-    let (store, key) = (node.store(), format!("{FINDINGS_PREFIX}{group}"));
+    let store = node.store();
+    let key = format!("{FINDINGS_PREFIX}{group}");
     // A full store is ignored, because the findings are only for display.
     if *findings != Findings::default() {
         // An older `headcount lead` sends tickets, and every user of every host can read the store.

@@ -117,7 +117,8 @@ impl Descendants {
             return;
         }
 
-        let (own, mut found) = (std::process::id().cast_signed(), BTreeSet::new());
+        let own = std::process::id().cast_signed();
+        let mut found = BTreeSet::new();
         // Fails if the caller no longer waits.
         let report = |survivor: &Process| drop(refused.send(survivor.clone()));
 

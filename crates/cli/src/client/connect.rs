@@ -124,7 +124,8 @@ pub(super) async fn resolve(what: &str, address: &str) -> Result<Vec<SocketAddr>
 
 /// Connects to the first socket that this user can open, or else to the port `http`.
 async fn find(sockets: Vec<PathBuf>, http: SocketAddr) -> Result<AgentConnection, Failure> {
-    let (mut tried, mut kind) = (Vec::new(), ErrorKind::NotFound);
+    let mut tried = Vec::new();
+    let mut kind = ErrorKind::NotFound;
     let port = AgentAddress::Tcp(http.to_string());
     for address in sockets.into_iter().map(AgentAddress::Unix).chain([port]) {
         match address.open(&[http]).await {

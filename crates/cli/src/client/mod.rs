@@ -288,7 +288,8 @@ impl Agent {
             // Only a value that was found has an ETag.
             let may_lack_keys = self.reads_store && !response.headers().contains_key(ETAG);
             if may_lack_keys && let Some(doubt) = response.headers().get(DOUBT_HEADER) {
-                let (reason, flags) = (doubt.as_bytes().escape_ascii(), self.flags());
+                let reason = doubt.as_bytes().escape_ascii();
+                let flags = self.flags();
                 output::note(&format!(
                     "warning: the agent may not have the cluster's data ({reason}); run `headcount doctor{flags}`"
                 ));

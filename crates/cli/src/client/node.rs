@@ -98,8 +98,8 @@ impl NodeArgs {
         let of_ticket = ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
         let cluster = self.cluster.clone().or_else(|| variable("HEADCOUNT_CLUSTER"));
         let cluster = cluster.or(of_ticket.map(|ticket| ticket.cluster));
-        let (keys, key_file) =
-            (variable(KEYS_VARIABLE), path(&self.key_file, "HEADCOUNT_KEY_FILE"));
+        let keys = variable(KEYS_VARIABLE);
+        let key_file = path(&self.key_file, "HEADCOUNT_KEY_FILE");
         if cluster.is_none() && ticket.is_none() && keys.is_none() && key_file.is_none() {
             return Ok(None);
         }

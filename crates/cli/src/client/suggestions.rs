@@ -34,7 +34,9 @@ impl Flags<'_> {
 
     /// Adds the flags to each command in backticks that takes them, and says if a command needs an agent instead.
     pub(crate) fn add_to(self, text: &str) -> String {
-        let (mut result, mut copied, mut note) = (String::new(), 0, String::new());
+        let mut result = String::new();
+        let mut copied = 0;
+        let mut note = String::new();
         for place in in_backticks(text) {
             let command = &text[place.clone()];
             let Some(arguments) = command.strip_prefix("headcount ") else { continue };

@@ -78,7 +78,8 @@ impl<'a> Survey<'a> {
         deadline: Instant,
     ) -> Survey<'a> {
         let (waiting, running, other_side, not_joined) = Default::default();
-        let (settled, views) = (BTreeSet::from([view.node.clone()]), Views::of(view));
+        let settled = BTreeSet::from([view.node.clone()]);
+        let views = Views::of(view);
         let mut survey = Survey {
             asker,
             view,

@@ -155,7 +155,8 @@ pub(crate) async fn drain(args: DrainArgs) -> Result<(), Failure> {
         return Err(Failure::input("--persist", problem));
     }
     let is_persistent = persist || before.is_some_and(|drain| drain.active);
-    let (flags, restart) = (agent.flags(), if is_persistent { "even if" } else { "or until" });
+    let flags = agent.flags();
+    let restart = if is_persistent { "even if" } else { "or until" };
     say(&format!(
         "this member gets no new work until `headcount undrain{flags}`, {restart} its agent restarts"
     ))
@@ -175,7 +176,8 @@ pub(crate) async fn undrain(args: UndrainArgs) -> Result<(), Failure> {
     let View { node, problems, .. } = agent.get("/v1/view").await?;
     let is_damped =
         problems.iter().any(|it| it.is(ProblemKind::Damped) && it.about.as_ref() == Some(&node));
-    let (flags, name) = (agent.flags(), shell_operand(&node));
+    let flags = agent.flags();
+    let name = shell_operand(&node);
     say(&match wanted.as_str() {
         "serving" if is_damped => format!(
             "the drain has ended, but this member has failed repeatedly, and gets no work until its damping ends; \

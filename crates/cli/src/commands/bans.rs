@@ -114,7 +114,8 @@ pub(crate) async fn evict(args: EvictArgs) -> Result<(), Failure> {
     }
     let request = Evict { name, duration, reason };
     let Evict { name, duration, .. } = agent.send(Method::POST, "/v1/evict", &request).await?;
-    let (flags, word) = (agent.flags(), shell_operand(&name));
+    let flags = agent.flags();
+    let word = shell_operand(&name);
     say(&format!("{name} stays out for {duration}; `headcount unban{flags} {word}` lets it in"))
 }
 
@@ -212,7 +213,8 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
     let members = plural(pending.len() as u64, "member");
     consent.ask(&format!("{members} will no longer count as missing, and their history ends"))?;
 
-    let (mut forgotten, mut last_progress) = (0, Instant::now());
+    let mut forgotten = 0;
+    let mut last_progress = Instant::now();
     loop {
         // A member that has returned in the meantime must not be evicted.
         pending = &pending & &down(agent).await?;
@@ -256,7 +258,8 @@ async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
 async fn suggest_remaining(agent: &Agent) -> Result<(), Failure> {
     let ViewWithVitals { absent_peers, .. } = agent.get("/v1/view").await?;
     absent_peers.names(&[Absence::Saved, Absence::Refused]).try_for_each(|name| {
-        let (flags, word) = (agent.flags(), shell_operand(name));
+        let flags = agent.flags();
+        let word = shell_operand(name);
         say(&format!("{name} is a former peer, and may still run; if it is gone, run `headcount forget{flags} {word}`"))
     })
 }

@@ -115,7 +115,8 @@ impl<'a> Past<'a> {
 
         let mut all = Vec::new();
         for history in &report.members {
-            let (name, member) = (&history.name, members.get(&history.name).copied());
+            let name = &history.name;
+            let member = members.get(&history.name).copied();
             let last_failure = history.events.iter().rposition(|event| event.event == "failed");
             for (index, event) in history.events.iter().enumerate() {
                 let down =
@@ -222,7 +223,8 @@ fn show(data: &str, source: &Source, as_json: bool) -> Result<(), Failure> {
         return output::line(data);
     }
     let event: Value = serde_json::from_str(data).unwrap_or_default();
-    let (terminal, at) = (Terminal::now(), moment(event["at_ms"].as_u64().unwrap_or_default()));
+    let terminal = Terminal::now();
+    let at = moment(event["at_ms"].as_u64().unwrap_or_default());
     if let Ok(mut view) = serde_json::from_value::<View>(event["view"].clone()) {
         source.suggest_in(&mut view);
         if let Some(missed @ 1..) = event["missed"].as_u64() {

@@ -84,7 +84,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 }
 
 fn unknown(name: &str, view: &View, source: &Source) -> Failure {
-    let (node, flags) = (&view.node, source.flags());
+    let node = &view.node;
+    let flags = source.flags();
     let problem =
         format!("{node} knows no member of this name; `headcount members --all{flags}` lists all");
     Failure::input(format!("member {name}"), problem)

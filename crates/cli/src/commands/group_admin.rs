@@ -188,7 +188,8 @@ pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Fail
 /// The arbiter does not answer or refuses, or a candidate does not confirm.
 pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
     of.order(Order::Pause).await?;
-    let (group, status) = (&of.group, of.wait(|it| it.unconfirmed.is_empty()).await?);
+    let group = &of.group;
+    let status = of.wait(|it| it.unconfirmed.is_empty()).await?;
     if !status.unconfirmed.is_empty() {
         return Err(Failure::Unmet(format!(
             "{group} is paused, but not yet on {}: `headcount lead` is busy there, does not run or is older; see its \
@@ -196,7 +197,8 @@ pub(crate) async fn pause(of: Group) -> Result<(), Failure> {
             list(&status.unconfirmed)
         )));
     }
-    let (leader, word) = (status.leader.as_deref().unwrap_or("nobody"), shell_operand(group));
+    let leader = status.leader.as_deref().unwrap_or("nobody");
+    let word = shell_operand(group);
     let flags = of.agent.flags();
     output::line(&format!(
         "{group} is PAUSED: {leader} leads, and nothing fails over until `headcount resume{flags} {word}`"

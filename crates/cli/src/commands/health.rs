@@ -134,7 +134,8 @@ pub(crate) fn text(
         return distrust;
     }
 
-    let (level, missing) = (&health.level, unreplaced(health));
+    let level = &health.level;
+    let missing = unreplaced(health);
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
     let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && missing == 0;

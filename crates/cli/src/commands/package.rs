@@ -27,7 +27,8 @@ pub(crate) struct ManArgs {
 /// # Errors
 /// The standard output cannot be written.
 pub(crate) fn completions(args: CompletionsArgs, program: Command) -> Result<(), Failure> {
-    let (name, mut script) = (program.get_name().to_owned(), Vec::new());
+    let name = program.get_name().to_owned();
+    let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut without_hidden(&program), name, &mut script);
     output::raw(&String::from_utf8_lossy(&script))
 }

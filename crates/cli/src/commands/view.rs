@@ -99,7 +99,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         if args.census { with_census(&source).await? } else { source.view_with_vitals().await? };
     let versions = if args.versions { own_versions(&source, &view).await? } else { None };
 
-    let (mut answers, mut vectors) = (None, None);
+    let mut answers = None;
+    let mut vectors = None;
     if args.census {
         if let Some(own) = &versions {
             vectors.insert(VectorCensus::default()).add(&view.node, own.clone());
@@ -107,7 +108,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         view.census =
             Some(answers.insert(collect(&source, &view, vectors.as_mut()).await).census.clone());
     }
-    let (answers, vectors) = (answers.as_ref(), vectors.as_ref().map(VectorCensus::compare));
+    let answers = answers.as_ref();
+    let vectors = vectors.as_ref().map(VectorCensus::compare);
 
     if args.json {
         let (views, down_members) =
@@ -237,7 +239,8 @@ impl Answers {
 async fn collect(source: &Source, view: &View, mut vectors: Option<&mut VectorCensus>) -> Answers {
     let mut survey = Survey::new(source, view, None, Instant::now() + COLLECT_DEADLINE);
     let (asked, not_asked) = survey.ask_down_members();
-    let (mut agree, mut other_ids) = (1, BTreeSet::new());
+    let mut agree = 1;
+    let mut other_ids = BTreeSet::new();
     let (mut differing, mut unheard) = (BTreeSet::new(), BTreeSet::new());
 
     while let Some(Answer { name, view: answer }) = survey.next().await {

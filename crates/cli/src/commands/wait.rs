@@ -78,7 +78,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     } else {
         (LOG_INTERVAL, LOG_INTERVAL)
     };
-    let (mut shown, mut next_line) = (String::new(), Instant::now() + first_line);
+    let mut shown = String::new();
+    let mut next_line = Instant::now() + first_line;
 
     loop {
         let began = Instant::now();
@@ -154,7 +155,8 @@ async fn check(
             let listed = view.members.iter().filter(|member| is_listed(State::of(member)));
             ranges(listed.map(|member| member.name.as_str()), NAMES_WIDTH)
         };
-        let (node, down) = (&view.node, names(|state| state == State::Down));
+        let node = &view.node;
+        let down = names(|state| state == State::Down);
         let down = if down.is_empty() { down } else { format!("; down: {down}") };
         let missing = format!("{node} sees {live}, not {wanted}: {}{down}", names(State::is_live));
         return Err(Failure::Unmet(missing));

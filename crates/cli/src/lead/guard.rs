@@ -95,7 +95,8 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     // The hook of a killed guard holds the lock for a moment. A stop at that moment must still demote the service.
     let least_wait = if resumes { lease } else { Duration::ZERO };
 
-    let (rules, seats) = (commands.rules(lease), Seats::new(agent, commands.group.clone()));
+    let rules = commands.rules(lease);
+    let seats = Seats::new(agent, commands.group.clone());
     let mut watch = OrphanWatch::new(lease, rules.command_timeout);
     if resumes {
         watch.resume(time_since_boot(), channel.latest(&paths.commands));
@@ -192,7 +193,9 @@ fn open_state(
     if duty == Duty::New && !has_seat {
         file.check_writable()?;
     }
-    let (group, path, mut has_failed) = (group.to_owned(), path.display().to_string(), false);
+    let group = group.to_owned();
+    let path = path.display().to_string();
+    let mut has_failed = false;
     let saver = Saver::start(duty, move |duty| {
         let saved = file.save(duty);
         if let Err(error) = &saved
@@ -216,7 +219,8 @@ async fn serve(
     mut may_fail: bool,
 ) -> Result<(), Failure> {
     let (to, mut leaders) = mpsc::channel(1);
-    let (mut to, mut is_stopping) = (Some(to), false);
+    let mut to = Some(to);
+    let mut is_stopping = false;
     while guard.act_on_all(&mut service) {
         if to.is_some() && guard.member.is_none() && service.has_begun() {
             guard.ask_member(Duration::ZERO);
@@ -350,7 +354,8 @@ impl Guard {
                 }));
             }
             Action::Report(mut report) => {
-                let (seats, mut saver) = (self.seats.clone(), self.saver.clone());
+                let seats = self.seats.clone();
+                let mut saver = self.saver.clone();
                 let own = service.split_brain_warning().map(str::to_owned);
                 let survivors = self.survivors.warning().map(|it| printable(&it));
                 let warnings = own

@@ -117,7 +117,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let paths = Paths::new(&agent.key(), group);
     let locks = agent.keys().into_iter().map(|key| lock_program(&key, group));
     let locks: Vec<Lock> = locks.collect::<Result<_, _>>()?;
-    let (signals, mut watch) = (Signals::listen()?, Watch::new(lease, rules.command_timeout));
+    let signals = Signals::listen()?;
+    let mut watch = Watch::new(lease, rules.command_timeout);
 
     if cleanup {
         // A guard removes its file when it exits cleanly.

@@ -68,9 +68,11 @@ impl Takeover<'_> {
         stop: impl Future<Output = String>,
     ) -> Result<Option<Lock>, Failure> {
         let Takeover { path, channel, group, seats, mut watch, least_wait } = self;
-        let (mut stop, may_stop_at) = (std::pin::pin!(stop), time_since_boot() + least_wait);
-        let (mut holders, mut warner, mut is_announced) =
-            (HOLDERS.into_iter(), JoinSet::new(), false);
+        let mut stop = std::pin::pin!(stop);
+        let may_stop_at = time_since_boot() + least_wait;
+        let mut holders = HOLDERS.into_iter();
+        let mut warner = JoinSet::new();
+        let mut is_announced = false;
         let mut last_seen = None;
 
         loop {
@@ -126,7 +128,8 @@ impl Takeover<'_> {
 
 /// Searches in a thread of its own, because a process that hangs in the kernel can block the reading of its files in `/proc`.
 fn kill_holders(path: &Path, group: &str, subcommand: &'static str, seen: Progress) {
-    let (path, group) = (path.to_owned(), group.to_owned());
+    let path = path.to_owned();
+    let group = group.to_owned();
     // Without a thread, the lock stays taken, which the warning reports.
     let _ = std::thread::Builder::new().spawn(move || {
         // Another waiting guard may have taken the lock during the search.

@@ -142,9 +142,14 @@ impl Cluster {
 
     fn add_slot(&mut self) {
         let name = format!("n{:01$}", self.slots.len() + 1, self.digits);
-        let (state, since) = (State::NotStarted, Instant::now());
-        let (address, node, reserved_port) = (FREE_PORT, None, None);
-        self.slots.push(Slot { name, state, since, address, node, reserved_port });
+        self.slots.push(Slot {
+            name,
+            state: State::NotStarted,
+            since: Instant::now(),
+            address: FREE_PORT,
+            node: None,
+            reserved_port: None,
+        });
     }
 
     /// Options for a node of this cluster. Name and address are still missing.

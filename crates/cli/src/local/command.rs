@@ -61,7 +61,8 @@ impl Command {
     pub(crate) fn parse(line: &str) -> Result<Command, String> {
         let line = line.trim().replacen("power off", "power-off", 1);
         let (name, rest) = line.split_once(SEPARATORS).unwrap_or((&line, ""));
-        let (name, mut words) = (main_name(name), words_of(rest));
+        let name = main_name(name);
+        let mut words = words_of(rest);
 
         Ok(match (name, words.len()) {
             ("", 0) => Command::Nothing,

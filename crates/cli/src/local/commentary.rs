@@ -87,7 +87,8 @@ impl Commentary {
     /// Begins with the cluster as it is now.
     pub(crate) fn new(cluster: &Cluster) -> Commentary {
         cluster.observations().take();
-        let (nodes, table) = (nodes_of(cluster), String::new());
+        let nodes = nodes_of(cluster);
+        let table = String::new();
         Commentary {
             changes: BTreeMap::new(),
             nodes,
@@ -100,7 +101,8 @@ impl Commentary {
 
     /// The lines about what has happened since the last call. Their times count from `origin`.
     pub(crate) fn news(&mut self, cluster: &Cluster, origin: Instant) -> Vec<String> {
-        let (observations, nodes) = (cluster.observations().take(), nodes_of(cluster));
+        let observations = cluster.observations().take();
+        let nodes = nodes_of(cluster);
         if !observations.is_empty() || nodes != self.nodes {
             (self.nodes, self.changed_at) = (nodes, Some(Instant::now()));
         }

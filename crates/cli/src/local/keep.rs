@@ -38,7 +38,8 @@ pub(crate) async fn run(
     let mut signals = Signals::listen()?;
     let address = listener.local_addr().map_err(|error| Failure::input("http", error))?;
     let text = instructions(&cluster, address, program);
-    let (cluster, stop) = (SharedCluster::new(cluster), watch::Sender::new(false));
+    let cluster = SharedCluster::new(cluster);
+    let stop = watch::Sender::new(false);
     let server = Server::new(cluster.clone());
     let serving = http::serve(listener, server.routes(), &stop);
 

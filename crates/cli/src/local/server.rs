@@ -128,8 +128,9 @@ impl Server {
         }
         let api = NodeApi::new(cluster, node);
         apis.insert(host, api.clone());
-        let (router, network, shared) =
-            (api.router.clone(), cluster.network().clone(), self.cluster.clone());
+        let router = api.router.clone();
+        let network = cluster.network().clone();
+        let shared = self.cluster.clone();
         tokio::spawn(async move {
             let mut stop = api.stop.subscribe();
             tokio::select! {

@@ -52,7 +52,8 @@ impl SharedCluster {
         // A separate task, so that the action finishes even if the client disconnects.
         let task = tokio::spawn(async move {
             let mut cluster = shared.lock().await;
-            let (at, hosts) = (Instant::now(), action.hosts(&cluster)?);
+            let at = Instant::now();
+            let hosts = action.hosts(&cluster)?;
             let message = action.apply(&mut cluster, &hosts).await?;
             if let Some(duration) = action.duration {
                 for host in hosts {
@@ -75,7 +76,8 @@ impl SharedCluster {
         nodes: &[String],
         change: LinkChange,
     ) -> Result<String, Refusal> {
-        let (cluster, mut hosts) = (self.lock().await, BTreeSet::new());
+        let cluster = self.lock().await;
+        let mut hosts = BTreeSet::new();
         for name in nodes {
             hosts.extend(find_range(&cluster, name)?);
         }

@@ -130,7 +130,9 @@ impl Transport for FaultyTransport {
 
     async fn accept(&self) -> io::Result<(Self::Incoming, SocketAddr)> {
         let (incoming, from) = self.udp.accept().await?;
-        let (network, own, local) = (self.network.clone(), self.host, self.local());
+        let network = self.network.clone();
+        let own = self.host;
+        let local = self.local();
         let identify = async move {
             let tcp = incoming.await?;
             // A caller is recorded before it writes, so it is known once its first bytes are here.

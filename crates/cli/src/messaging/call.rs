@@ -52,8 +52,8 @@ pub(crate) struct Args {
 /// # Errors
 /// The agent refuses the call, or not all members have answered.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let (agent, request) =
-        (args.agent.socket_only()?, payload::read(args.text.unwrap_or_default())?);
+    let agent = args.agent.socket_only()?;
+    let request = payload::read(args.text.unwrap_or_default())?;
     let timeout = args.timeout.map(|time| ("timeout", format!("{}ns", time.as_nanos())));
     let parameters = args.filter.to_query().into_iter().chain(timeout);
     let query: Vec<_> =

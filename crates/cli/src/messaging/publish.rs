@@ -38,7 +38,8 @@ pub(crate) struct Args {
 /// The agent refuses the message, or no peer has confirmed it.
 pub(crate) async fn run(Args { agent, topic, text, json }: Args) -> Result<(), Failure> {
     let text = text.or_else(|| (!io::stdin().is_terminal()).then(|| STDIN.into()));
-    let (agent, message) = (agent.socket_only()?, payload::read(text.unwrap_or_default())?);
+    let agent = agent.socket_only()?;
+    let message = payload::read(text.unwrap_or_default())?;
     let path = format!("/v1/topics/{}", escape(&topic));
     let answer: PublishAnswer = agent.request(Method::POST, &path, message, 2 * DEADLINE).await?;
     let (text, result) = match answer {

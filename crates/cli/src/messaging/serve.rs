@@ -70,7 +70,8 @@ struct Server {
 /// # Errors
 /// The command cannot run, or the agent refuses the handler.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let (agent, HandlerArgs { format, allow_plain }) = (args.agent.socket_only()?, args.handler);
+    let agent = args.agent.socket_only()?;
+    let HandlerArgs { format, allow_plain } = args.handler;
     let command = Command::new(&args.command, args.command_timeout.unwrap_or(Duration::MAX))?;
     let command =
         command.ok_or_else(|| Failure::input("command", "is missing; write it after --"))?;
@@ -92,7 +93,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     // As a stream, a reconnection goes on when another branch below is taken.
     let mut events = Box::pin(unfold(connection, |mut it| async { Some((it.next().await, it)) }));
     // The node limits the calls in flight, and each task ends with the time of its call.
-    let (mut calls, mut own, mut number) = (JoinSet::new(), String::new(), 0);
+    let mut calls = JoinSet::new();
+    let mut own = String::new();
+    let mut number = 0;
     // The connection stays open during the stop, because the agent fails all calls when it closes.
     let mut stop_by = None;
 

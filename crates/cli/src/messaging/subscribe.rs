@@ -87,7 +87,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         json: args.json,
         handled: 0,
     };
-    let ((queue, events), (stop, stopped)) = (broadcast::channel(QUEUE_MAX), oneshot::channel());
+    let (queue, events) = broadcast::channel(QUEUE_MAX);
+    let (stop, stopped) = oneshot::channel();
     let receiver = tokio::spawn(receive(connection, queue, args.topic, args.json));
     // In a task of its own, so that a blocked standard output cannot delay the exit.
     let mut work = tokio::spawn(subscriber.run(events, stopped));

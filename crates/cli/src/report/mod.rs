@@ -46,8 +46,9 @@ pub struct Form {
 /// The source does not answer, it does not know the member, or the page cannot be written.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let (view, flags, member) =
-        (source.view_for_text().await?, source.flags(), args.member.as_deref());
+    let view = source.view_for_text().await?;
+    let flags = source.flags();
+    let member = args.member.as_deref();
     let mut report: ReportView = match &source {
         Source::Agent(agent) => {
             agent.get(&format!("/v1/report?events={}", member.is_some())).await?

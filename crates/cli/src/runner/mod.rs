@@ -93,7 +93,8 @@ impl Command {
     /// # Errors
     /// There is no shell.
     pub(crate) fn validator(line: &OsStr, time_limit: Duration) -> Result<Command, Failure> {
-        let (name, program) = ("--validate".to_owned(), PathBuf::from("sh"));
+        let name = "--validate".to_owned();
+        let program = PathBuf::from("sh");
         if !can_run(&program) {
             return Err(Failure::input(name, "needs a shell; put sh on the PATH"));
         }
@@ -160,7 +161,8 @@ impl Command {
         variables: Vec<(String, String)>,
         input: impl Into<Vec<u8>>,
     ) -> Result<(), String> {
-        let (program, begun) = (&self.name, Instant::now());
+        let program = &self.name;
+        let begun = Instant::now();
         let mut running = self.start(&variables, input.into(), without_tickets(self.log))?;
         let failure = match timeout(self.time_limit, running.child.ended()).await {
             Ok(Ok(exit)) => exit.failure(),

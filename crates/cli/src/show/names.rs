@@ -17,7 +17,9 @@ pub(crate) fn ranges<'a>(names: impl IntoIterator<Item = &'a str>, width: usize)
     let runs = names.chunk_by(|one, next| {
         one.0 == next.0 && one.1.zip(next.1).is_some_and(|(one, next)| next - one == 1)
     });
-    let (mut text, mut left) = (String::new(), names.len());
+
+    let mut text = String::new();
+    let mut left = names.len();
     let more = |left: usize| if left == 0 { String::new() } else { format!(" and {left} more") };
     for run in runs {
         let (first, last) = (run[0].2, run[run.len() - 1].2);

@@ -43,10 +43,11 @@ impl Terminal {
 
     /// Breaks only before flags, so that a shell reads the same command. A longer part is left to the terminal.
     fn break_command(&self, command: &str, indent: usize) -> String {
-        let (mut text, mut start) = (String::new(), 0);
+        let mut text = String::new();
+        let mut start = 0;
         for end in unquoted(command, " --").chain([command.len()]) {
-            let (part, last_line) =
-                (&command[start..end], text.rsplit('\n').next().unwrap_or_default());
+            let part = &command[start..end];
+            let last_line = text.rsplit('\n').next().unwrap_or_default();
             if start == 0 || columns(&format!("{last_line}{part} \\")) <= self.width {
                 text += part;
             } else {

@@ -137,7 +137,8 @@ pub(crate) fn attributes(member: &MemberView) -> [String; 4] {
 
 /// The state, its reason and its witnesses in one sentence.
 pub(crate) fn sentence(member: &MemberView) -> String {
-    let (state, MemberView { name, since_s, accusation, .. }) = (State::of(member), member);
+    let state = State::of(member);
+    let MemberView { name, since_s, accusation, .. } = member;
     let since = age(*since_s);
     let why = match (state, accusation) {
         (State::Down | State::Suspect, Some(accusation)) => {

@@ -105,7 +105,8 @@ pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
 
 /// Says why this node's view cannot be trusted, and what to do. `None` if it can.
 pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
-    let (View { node, problems, .. }, distrust) = (view, Distrust::of(view)?);
+    let View { node, problems, .. } = view;
+    let distrust = Distrust::of(view)?;
     let title = terminal.paint(distrust.title(), Some(Colour::Red));
     let mut lines = vec![terminal.wrap(&format!("{title}  {}", distrust.sentence(view)), 2)];
     lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {

@@ -38,7 +38,8 @@ pub(crate) fn figures(
     mut header: Vec<String>,
     rows: impl IntoIterator<Item = Vec<String>>,
 ) -> String {
-    let (terminal, mut omitted) = (Terminal::now(), Vec::new());
+    let terminal = Terminal::now();
+    let mut omitted = Vec::new();
     let mut rows: Vec<Vec<String>> = rows.into_iter().collect();
     let is_too_wide = |line: &str| terminal.height.is_some() && line.width() > terminal.width;
     let mut table = aligned(header.clone(), rows.clone());
@@ -109,7 +110,8 @@ pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
 
 /// Formats one line, with each cell cut or padded to the width of its column.
 fn align(row: &[Cell], widths: &[usize], terminal: &Terminal) -> String {
-    let (mut line, mut padding) = (String::new(), 0);
+    let mut line = String::new();
+    let mut padding = 0;
     for (cell, width) in row.iter().zip(widths).filter(|(_, width)| **width > 0) {
         let text = cut(&cell.text, *width);
         // No spaces at the end of a line.
@@ -125,7 +127,8 @@ fn align(row: &[Cell], widths: &[usize], terminal: &Terminal) -> String {
 
 /// Formats cells one after another without cutting any. Those that do not fit continue on an indented line.
 pub(crate) fn flow(cells: &[Cell], terminal: &Terminal) -> String {
-    let (mut lines, mut used) = (String::new(), 0);
+    let mut lines = String::new();
+    let mut used = 0;
     for cell in cells.iter().filter(|cell| !cell.text.is_empty()) {
         let gap = if used == 0 { "" } else { GAP };
         if used > 0 && used + GAP.len() + cell.text.width() > terminal.width {

@@ -85,8 +85,10 @@ impl Terminal {
     }
 
     fn wrap_line(&self, text: &str, indent: usize) -> String {
-        let (mut lines, mut used) = (String::new(), 0);
-        let (commands, mut start) = (in_backticks(text), 0);
+        let mut lines = String::new();
+        let mut used = 0;
+        let commands = in_backticks(text);
+        let mut start = 0;
         let spaces = text
             .match_indices(' ')
             .map(|(at, _)| at)

@@ -69,7 +69,8 @@ impl Verdict {
         let (flaw, command) = if !view.problems.is_empty() {
             (format!("with {}", plural(view.problems.len() as u64, "problem")), "doctor".to_owned())
         } else if let Some(member) = having(view, State::Impaired).next() {
-            let (name, conditions) = (&member.name, member.conditions().join(", "));
+            let name = &member.name;
+            let conditions = member.conditions().join(", ");
             (
                 format!("but {name} needs attention: {conditions}"),
                 format!("explain {}", shell_operand(name)),

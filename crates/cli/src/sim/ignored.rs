@@ -7,7 +7,8 @@ use crate::output;
 
 /// Prints a warning for each setting of the engine that needs another setting to take effect.
 pub(super) fn warn(scenario: &Scenario) {
-    let (name, engine) = (&scenario.name, &scenario.engine);
+    let name = &scenario.name;
+    let engine = &scenario.engine;
     let detector = engine.detector.unwrap_or_default();
     let adaptive = (detector != Detector::Observers, "detector is lifeguard or swim");
     let lifeguard = (detector == Detector::Lifeguard, "detector is lifeguard");

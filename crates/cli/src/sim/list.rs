@@ -95,7 +95,8 @@ fn as_table(mut listed: Vec<Listed>) -> String {
 /// For a terminal: the first scenarios with their descriptions, and the names of the others.
 fn by_topic(mut rest: Vec<Listed>) -> String {
     let entry = |Listed { name, description, nodes, duration_s, .. }: Listed| {
-        let (description, duration) = (description.replace('\n', " "), span(duration_s));
+        let description = description.replace('\n', " ");
+        let duration = span(duration_s);
         format!("  {name} ({nodes} nodes, {duration})\n      {description}")
     };
     let mut lines = vec!["Start with these:".to_owned()];

@@ -26,7 +26,8 @@ static LIMIT_BYTES: LazyLock<Option<u64>> = LazyLock::new(|| {
 /// # Errors
 /// The estimated memory, the limit, and what to change.
 pub(super) fn check(scenario: &Scenario) -> Result<(), String> {
-    let (nodes, needed) = (nodes(scenario), needed_bytes(scenario));
+    let nodes = nodes(scenario);
+    let needed = needed_bytes(scenario);
     let Some(limit) = LIMIT_BYTES.map(|limit| limit as f64).filter(|limit| needed > *limit) else {
         return Ok(());
     };

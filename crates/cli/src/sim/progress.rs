@@ -56,7 +56,8 @@ pub(crate) struct RunProgress {
 impl Progress {
     pub fn new(total: usize) -> Progress {
         let state = Arc::new(Mutex::new(State { total, ..State::default() }));
-        let ((stop, stopped), shown) = (mpsc::channel(), state.clone());
+        let (stop, stopped) = mpsc::channel();
+        let shown = state.clone();
         let display = AssertUnwindSafe(thread::spawn(move || display(&shown, &stopped)));
         Progress { state, stop, display }
     }
@@ -124,7 +125,8 @@ impl State {
 fn display(state: &Mutex<State>, stopped: &mpsc::Receiver<()>) {
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     let redraws = Terminal::of(&io::stderr()).height.is_some() && !is_dumb;
-    let (begun, interval) = (Instant::now(), if redraws { DRAW_EVERY } else { LINE_EVERY });
+    let begun = Instant::now();
+    let interval = if redraws { DRAW_EVERY } else { LINE_EVERY };
     let mut has_drawn = false;
     while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
         let line = lock(state).line(begun.elapsed());

@@ -121,7 +121,8 @@ fn times(scenario: &Scenario, at: &[Duration]) -> Result<Vec<Time>, Failure> {
 fn play(scenario: &Scenario, seed: u64, times: &[Time]) -> Result<Run, Failure> {
     let begun = Instant::now();
     let mut simulation = Simulation::new(scenario, seed).map_err(unusable)?;
-    let (mut printed_at, mut moments) = (begun, Vec::new());
+    let mut printed_at = begun;
+    let mut moments = Vec::new();
     for at in times {
         while simulation.now() + STEP < *at {
             simulation.run_for(STEP);

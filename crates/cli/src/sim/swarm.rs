@@ -81,7 +81,9 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let seeds: Vec<u64> = args.seeds.clone().collect();
     let mut progress = Progress::new(seeds.len());
     let runs = progress.runs();
-    let (mut virtual_s, mut met, mut failures) = (0.0, Met::new(), Vec::new());
+    let mut virtual_s = 0.0;
+    let mut met = Met::new();
+    let mut failures = Vec::new();
     let mut judged = BTreeMap::new();
     let work = |seed: &u64| {
         batch::play_with_progress(&Job { scenario: &args.changes.draw(*seed)?, seed: *seed }, &runs)

@@ -30,6 +30,7 @@ pub(super) async fn events(State(poller): State<Arc<Poller>>) -> impl IntoRespon
 }
 
 fn event((index, document): (usize, Value)) -> Event {
-    let (id, name) = (format!("{}-{index}", document["at_ms"]), document["event"].as_str());
+    let id = format!("{}-{index}", document["at_ms"]);
+    let name = document["event"].as_str();
     Event::default().id(id).event(name.unwrap_or_default()).data(document.to_string())
 }

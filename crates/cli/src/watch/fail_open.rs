@@ -98,7 +98,8 @@ impl FailOpen {
         let none_serves = !pool.iter().any(|it| !is_down(it) && is_serving(it));
         let may_be_cut_off = may_be_cut_off(view, agent_info.detection_time);
 
-        let (mut listed, mut exceptions) = (BTreeMap::new(), Exceptions::default());
+        let mut listed = BTreeMap::new();
+        let mut exceptions = Exceptions::default();
         for member in pool {
             let is_failing = member.serving == "not_serving";
             if member.serving != "serving" && !(is_failing && none_serves) {

@@ -64,7 +64,8 @@ impl RenderedFile {
             };
             invalid(format!("{cause}; name a file in a directory that you may write to"))
         })?;
-        let (path, problem) = (path.to_owned(), Condition::default());
+        let path = path.to_owned();
+        let problem = Condition::default();
         Ok(RenderedFile { template, path, allow_empty, validator, last_good: None, problem })
     }
 
@@ -82,7 +83,8 @@ impl RenderedFile {
     }
 
     pub(super) async fn update(&mut self, selection: &Selection) -> Update {
-        let (path, count) = (self.path.display().to_string(), selection.members.len());
+        let path = self.path.display().to_string();
+        let count = selection.members.len();
         if count == 0 && !self.allow_empty {
             self.problem.report(format!(
                 "{path} is left as it is, because no member is selected; --allow-empty would write it"
@@ -114,7 +116,8 @@ impl RenderedFile {
             (None, Some(text)) if is_missing() => (text, "a placeholder"),
             _ => return false,
         };
-        let (path, result) = (self.path.display(), replace(&self.path, &text));
+        let path = self.path.display();
+        let result = replace(&self.path, &text);
         match &result {
             Ok(true) => say(&format!("{path} now has {what}")),
             Ok(false) => {}

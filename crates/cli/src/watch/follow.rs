@@ -83,12 +83,14 @@ async fn read_views(
     sender: watch::Sender<Option<Latest>>,
     has_earlier_file: bool,
 ) {
-    let (mut waiting, mut addresses) = (Condition::default(), Condition::default());
+    let mut waiting = Condition::default();
+    let mut addresses = Condition::default();
     let (mut holding, mut failing) = (Condition::default(), Condition::default());
-    let (mut trust, mut fail_open) =
-        (Trust::new(selector.unreachable_as_failed), FailOpen::default());
+    let mut trust = Trust::new(selector.unreachable_as_failed);
+    let mut fail_open = FailOpen::default();
     let mut views = RecentViews::default();
-    let (mut kept_peers, mut keeping) = (KeptPeers::default(), Condition::default());
+    let mut kept_peers = KeptPeers::default();
+    let mut keeping = Condition::default();
     let mut kept_selection: Option<KeptSelection> = None;
 
     loop {

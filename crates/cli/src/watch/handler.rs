@@ -53,7 +53,8 @@ impl Handler {
         command: Option<Command>,
         format: Format,
     ) -> Handler {
-        let (handled, handled_names) = (Members::new(), watch::Sender::default());
+        let handled = Members::new();
+        let handled_names = watch::Sender::default();
         Handler {
             file,
             command,

@@ -194,7 +194,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let has_earlier_file = file.as_ref().is_some_and(RenderedFile::has_contents);
     let handler = Handler::new(file, command, args.format);
 
-    let (mut signals, hangups) = (Signals::listen()?, signals::hangups()?);
+    let mut signals = Signals::listen()?;
+    let hangups = signals::hangups()?;
     log_queue::start(log_queue::Format::Text)?;
 
     let selector = Selector {
@@ -229,7 +230,8 @@ async fn handle_once(
     mut handler: Handler,
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let (deadline, mut selection) = (Instant::now() + timeout, None);
+    let deadline = Instant::now() + timeout;
+    let mut selection = None;
     loop {
         match handler.handle(selection).await? {
             Outcome::Initialized | Outcome::Applied => return Ok(()),

@@ -66,7 +66,8 @@ impl Selector {
             }
         }
 
-        let (mut members, mut without_address) = (Members::new(), Vec::new());
+        let mut members = Members::new();
+        let mut without_address = Vec::new();
         let Selector { filter, .. } = self;
         let is_wanted = |member: &MemberView| match self.fails_open {
             true => filter.matches_tags_and_zone(member) && State::of(member) != State::Left,
@@ -144,7 +145,8 @@ impl Selection {
     /// Whether both give the same file and the same difference.
     pub(super) fn is_equivalent(&self, other: &Selection) -> bool {
         let is_same = |(this, other): (&Member, &Member)| {
-            let (name, status) = (&this.view.name, &this.view.status);
+            let name = &this.view.name;
+            let status = &this.view.status;
             *name == other.view.name && *status == other.view.status && !this.differs_from(other)
         };
         self.members.len() == other.members.len()

@@ -90,7 +90,8 @@ async fn get(
         if !status.is_success() && !status.is_redirection() {
             *bad_status = Some(status.as_u16());
         }
-        let (mut body, mut bytes) = (response.into_body(), 0);
+        let mut body = response.into_body();
+        let mut bytes = 0;
         while bytes < BODY_BYTES_MAX
             && let Some(frame) = body.frame().await
         {

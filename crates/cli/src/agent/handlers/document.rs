@@ -114,7 +114,8 @@ fn complete(document: &OpenApi) -> (Value, Value) {
             for (_, response) in operation["responses"].as_object_mut().into_iter().flatten() {
                 complete_response(response);
             }
-            let (method, summary) = (method.to_uppercase(), &operation["summary"]);
+            let method = method.to_uppercase();
+            let summary = &operation["summary"];
             index.push(json!({"method": method, "path": path, "summary": summary}));
         }
     }

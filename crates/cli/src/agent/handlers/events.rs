@@ -129,7 +129,8 @@ fn leader_change(group: &str, leader: Option<Leader>) -> Change {
         Some(Leader { member, token, .. }) => format!("{member} leads {group} with token {token}"),
         None => format!("nobody leads {group}"),
     };
-    let (name, leader) = ("leader", leader.map(LeaderView::from));
+    let name = "leader";
+    let leader = leader.map(LeaderView::from);
     let document = json!({
         "event": name, "at_ms": unix_ms(), "text": text, "group": group, "leader": leader, "member": null,
     });

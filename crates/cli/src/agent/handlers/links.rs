@@ -126,7 +126,8 @@ pub(crate) async fn ask(asker: &dyn Asker, view: &View) -> LinksView {
     survey.ask_down_members();
     let report_of =
         |answer: &RemoteDocument| report(answer, &names, &unreachable_from(answer, view));
-    let (mut reports, mut silent) = (vec![report_of(&document(view.clone()))], Vec::new());
+    let mut reports = vec![report_of(&document(view.clone()))];
+    let mut silent = Vec::new();
     while let Some(Answer { name, view }) = survey.next().await {
         match view {
             Some(answer) => reports.push(report_of(&answer.view)),

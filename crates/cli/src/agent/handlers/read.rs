@@ -171,8 +171,8 @@ async fn ask(app: &App, name: &str) -> Result<RemoteView, Refusal> {
     if let Some(member) =
         MemberView::of(&app.node, name).filter(|it| !MemberState::of(it).is_live())
     {
-        let (message, remedy) =
-            (format!("{name} is {}", member.status), "only live members answer");
+        let message = format!("{name} is {}", member.status);
+        let remedy = "only live members answer";
         return Err(Refusal::explained(StatusCode::CONFLICT, Code::NotLive, message, remedy));
     }
     let view = timeout(VIEW_DEADLINE, app.node.view_of(name)).await;

@@ -15,16 +15,22 @@ impl Options {
     /// agent.
     pub(crate) fn session_template(&self) -> Builder {
         let own = self.clone();
-        let (name, zone, state, history) = (None, None, None, None);
         // With the agent's subnet or interface, a session follows the same changes of address.
         let is_network =
             |text: &String| matches!(Advertised::parse(text), Ok(Advertised::Network(_)));
         let advertise = self.advertise.clone().filter(is_network);
-        let (seed, seed_file, bootstrap_expect) = (Vec::new(), None, None);
-        let own = Options { seed, seed_file, bootstrap_expect, tag: Vec::new(), ..own };
+        let own = Options {
+            seed: Vec::new(),
+            seed_file: None,
+            bootstrap_expect: None,
+            tag: Vec::new(),
+            ..own
+        };
         // Table rounds would multiply the traffic of this host by the number of its sessions.
         let own = Options { gossip: None, ..own };
-        Options { name, advertise, zone, state, history, ..own }.builder().quiet()
+        Options { name: None, advertise, zone: None, state: None, history: None, ..own }
+            .builder()
+            .quiet()
     }
 
     /// Whether `--advertise` names a host, which the sessions then advertise too.

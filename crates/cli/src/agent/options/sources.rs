@@ -69,7 +69,8 @@ impl Configuration {
         let Some(path) = &self.path else { return Ok(None) };
         let (file, warning) = file::read(path)?;
         self.warning = warning;
-        let (old, options) = (self.options(), self.with(&file));
+        let old = self.options();
+        let options = self.with(&file);
         let mut keys: Vec<String> = self.file.keys().chain(file.keys()).cloned().collect();
         keys.sort_unstable();
         keys.dedup();

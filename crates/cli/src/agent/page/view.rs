@@ -72,7 +72,8 @@ fn agreement_with_bound(view: &View) -> String {
 
 impl Words {
     fn of(member: &MemberView, view: &View) -> Words {
-        let (look, accusation) = (State::in_view(member, view), member.accusation.as_ref());
+        let look = State::in_view(member, view);
+        let accusation = member.accusation.as_ref();
         let before = [None].into_iter().chain(member.history.iter().map(Some));
         let claims = member.history.iter().zip(before);
         let replaced = successor(member, view).map(|name| format!("replaced by {name}"));

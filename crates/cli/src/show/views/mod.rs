@@ -129,7 +129,8 @@ pub(crate) struct Views {
 impl Views {
     /// Begins with the view of the node that is inspected, and with the cut links that this node knows from gossip.
     pub(crate) fn of(view: &View) -> Views {
-        let (census, may_be_one_side) = (view.census.clone(), partition(view).is_some());
+        let census = view.census.clone();
+        let may_be_one_side = partition(view).is_some();
         let mut views = Views { census, may_be_one_side, ..Views::default() };
         views.add(&view.node, view.members.iter().map(Seen::from));
         for member in
@@ -343,7 +344,8 @@ struct SilentDocument<'a> {
 
 impl Serialize for Views {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (rows, names) = (self.rows(), sorted(self.members.keys()));
+        let rows = self.rows();
+        let names = sorted(self.members.keys());
         let unknown: Vec<Entry> = names.iter().map(|name| Entry::unknown(name)).collect();
         let first: Vec<Option<usize>> =
             names.iter().map(|name| self.entry(rows.first()?, name)).collect();

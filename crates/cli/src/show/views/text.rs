@@ -131,7 +131,8 @@ impl Views {
 
     /// The first view in words, and each other view by its differences from the first.
     fn list(&self, rows: &[Row<'_>], terminal: &Terminal) -> String {
-        let (mut lines, mut first) = (Vec::new(), Vec::new());
+        let mut lines = Vec::new();
+        let mut first = Vec::new();
         for row in rows {
             let all: Vec<Status> = self.members.keys().map(|name| self.status(row, name)).collect();
             let mut by_status: BTreeMap<&Status, Vec<&str>> = BTreeMap::new();

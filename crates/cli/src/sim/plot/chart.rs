@@ -39,8 +39,8 @@ impl Chart<'_> {
         let last = points().map(|(x, _)| *x).fold(self.until.unwrap_or(0.0), f64::max);
         let values = || points().map(|(_, y)| *y);
         let highest = values().fold(0.0, f64::max);
-        let (bottom, factor) =
-            (HEIGHT - BOTTOM, if self.shape == Shape::Share { 100.0 } else { 1.0 });
+        let bottom = HEIGHT - BOTTOM;
+        let factor = if self.shape == Shape::Share { 100.0 } else { 1.0 };
         let x = Axis::new(last, LEFT, WIDTH - RIGHT);
         let y = match self.shape {
             Shape::Share => Axis::new(1.0, bottom, TOP),

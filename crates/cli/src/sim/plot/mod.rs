@@ -97,8 +97,11 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     let work =
         |job: &Job<'_>| play(job.scenario, job.seed, observer, job.seed == seeds.start, &runs);
 
-    let (mut stories, mut broken, mut passed) = (Vec::new(), Vec::new(), 0);
-    let (mut replay, mut failures) = (String::new(), Vec::new());
+    let mut stories = Vec::new();
+    let mut broken = Vec::new();
+    let mut passed = 0;
+    let mut replay = String::new();
+    let mut failures = Vec::new();
     let mut skipped_checks = SkippedChecks::default();
     batch::run(
         &jobs,

@@ -18,7 +18,8 @@ const FAILURES_MAX: usize = 100;
 pub(super) fn html(plot: &Plot<'_>, replay: &str) -> String {
     let title = title(plot);
     let sections = [knowledge(plot), detection(plot), traffic(plot), senders(plot), members(plot)];
-    let (failures, introduction) = (failures(plot), introduction(plot));
+    let failures = failures(plot);
+    let introduction = introduction(plot);
     html::document(&title, &format!("{failures}{introduction}{replay}{}", sections.concat()))
 }
 

@@ -27,7 +27,9 @@ pub(super) struct Departures {
 
 impl Departures {
     pub(super) fn new(node: &Node, members: Members) -> Departures {
-        let (node, now, unreported) = (node.clone(), node.now(), BTreeSet::new());
+        let node = node.clone();
+        let now = node.now();
+        let unreported = BTreeSet::new();
         Departures { node, started: now, members, checked: now, absent: Time::ZERO, unreported }
     }
 
@@ -51,7 +53,8 @@ impl Departures {
     }
 
     fn check_presence(&mut self) {
-        let (now, condition) = (self.node.now(), self.node.condition());
+        let now = self.node.now();
+        let condition = self.node.condition();
         // News that has waited in a socket during a pause looks fresh.
         let was_paused = now.since(self.checked) > CHECK_INTERVAL + DELAY_MIN;
         if was_paused || condition.isolated || !condition.ready {

@@ -69,7 +69,8 @@ impl Services {
             return Err(Refusal::explained(StatusCode::CONFLICT, Code::NameTaken, message, remedy));
         }
         let (client, calls) = mpsc::channel(1);
-        let (services, weak) = (self.clone(), node.downgrade());
+        let services = self.clone();
+        let weak = node.downgrade();
         node.try_serve(name.clone(), move |call| {
             let limit = weak.upgrade().map(|node| handler_time(&node)).unwrap_or_default();
             services.clone().forward(call, client.clone(), limit)

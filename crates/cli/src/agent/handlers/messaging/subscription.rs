@@ -169,7 +169,8 @@ impl Subscription {
                     .is_some_and(|it| self.has_started_later(&it, unix_ms()));
             match item {
                 Published::Message { member, content } if is_new => {
-                    let (member, payload) = (member.to_string(), Payload::new(&content));
+                    let member = member.to_string();
+                    let payload = Payload::new(&content);
                     self.ready.push_back(TopicEvent::Message { member, payload });
                 }
                 Published::Missed { member, count } if is_new => {
@@ -193,7 +194,8 @@ impl Subscription {
 async fn fetch(node: Node, name: Name, turns: Arc<Semaphore>) -> (Name, bool) {
     let mut in_cluster_since = Instant::now();
     while node.members().get(name.as_str()).is_some_and(Member::is_live) {
-        let (turn, limit) = (turns.acquire().await, handler_time(&node));
+        let turn = turns.acquire().await;
+        let limit = handler_time(&node);
         if timeout(limit, node.store().refresh_from(&name)).await == Ok(true) {
             return (name, true);
         }

@@ -64,7 +64,8 @@ pub(in crate::sim::plot) fn record(
     let mut step_ms = steps.next().unwrap_or(duration_ms);
 
     let mut recorder = Recorder::default();
-    let (mut verdicts, mut judged) = (Vec::new(), Vec::new());
+    let mut verdicts = Vec::new();
+    let mut judged = Vec::new();
     simulation.follow_updates();
     for tick in 0..=duration_ms.div_ceil(step_ms) {
         let at_ms = (tick * step_ms).min(duration_ms);
@@ -193,7 +194,8 @@ impl Recorder {
             }
             latest.retain(|cell, state| std::mem::replace(&mut shown[*cell], *state) != *state);
             let latest: Vec<(usize, State)> = latest.into_iter().collect();
-            let (mut frame, mut next) = (vec![time(changes[0].0)], 0);
+            let mut frame = vec![time(changes[0].0)];
+            let mut next = 0;
             for run in latest.chunk_by(|one, next| (one.0 + 1, one.1) == *next) {
                 let (first, state) = run[0];
                 frame.extend([(first - next) as u64, run.len() as u64, u64::from(state)]);

@@ -9,12 +9,6 @@ use headcount_state::{Instance, MemberId, Time};
 use crate::network::{Scope, Sides};
 use crate::util::id_map::IdMap;
 
-/// The fault key for times in which a proxy refuses all traffic to a node.
-const CLOSED_PORTS: u64 = u64::MAX / 2;
-
-/// The fault key for times in which a process advertises an address that its host has lost.
-const ADDRESS_CHANGES: u64 = CLOSED_PORTS + 1;
-
 /// One process. Every start of a node makes a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
@@ -30,6 +24,33 @@ pub(crate) struct Process {
 pub(crate) enum Ending {
     Crashed,
     Left,
+}
+
+/// Why a node is in trouble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    /// The fault of the scenario with this number.
+    Fault(usize),
+    /// A proxy refuses all traffic to the node.
+    ClosedPorts,
+    /// The process advertises an address that its host has lost.
+    AddressChange,
+    /// This node is in rejoin back-off. Each node is a cause of its own, because
+    /// [`GroundTruth::trouble_ends`] applies to all nodes of a cause.
+    BackOff(usize),
+    /// An experiment has frozen the process, without a fault in the scenario.
+    #[cfg(feature = "lab")]
+    Freeze,
+}
+
+impl Cause {
+    /// The number of the fault, if the cause is a fault of the scenario.
+    pub(crate) fn fault(self) -> Option<usize> {
+        match self {
+            Cause::Fault(number) => Some(number),
+            _ => None,
+        }
+    }
 }
 
 /// A time in which a fault affected one node.
@@ -73,12 +94,12 @@ pub(crate) struct GroundTruth {
     by_instance: IdMap,
     /// Instances of more than one process: they resumed from one snapshot.
     shared: BTreeSet<Instance>,
-    troubles: BTreeMap<u64, Vec<Trouble>>,
+    troubles: BTreeMap<Cause, Vec<Trouble>>,
     separations: Vec<Separation>,
-    /// By the key of the fault.
-    cuts: BTreeMap<u64, Cut>,
-    /// By the key of the fault, and the node.
-    slowdowns: BTreeMap<(u64, usize), Slowdown>,
+    /// By the number of the fault.
+    cuts: BTreeMap<usize, Cut>,
+    /// By the number of the fault, and the node.
+    slowdowns: BTreeMap<(usize, usize), Slowdown>,
     /// When links with a limited rate were overloaded. The current time lasts to [`Time::MAX`].
     overloads: Vec<(Time, Time)>,
     last_change: Time,
@@ -123,16 +144,16 @@ impl GroundTruth {
         self.changed(at);
     }
 
-    /// A fault begins to affect these nodes. `key` identifies it.
-    pub(crate) fn trouble_begins(&mut self, at: Time, key: u64, nodes: &[usize]) {
+    /// A cause begins to affect these nodes.
+    pub(crate) fn trouble_begins(&mut self, at: Time, cause: Cause, nodes: &[usize]) {
         let begin = |node: &usize| Trouble { node: *node, from: at, to: Time::MAX };
-        self.troubles.entry(key).or_default().extend(nodes.iter().map(begin));
+        self.troubles.entry(cause).or_default().extend(nodes.iter().map(begin));
         self.changed(at);
     }
 
     /// A fault cuts these links, until [`GroundTruth::trouble_ends`].
-    pub(crate) fn cut_begins(&mut self, at: Time, key: u64, links: Scope) {
-        self.cuts.insert(key, Cut { links, from: at, to: Time::MAX });
+    pub(crate) fn cut_begins(&mut self, at: Time, fault: usize, links: Scope) {
+        self.cuts.insert(fault, Cut { links, from: at, to: Time::MAX });
     }
 
     /// Whether either direction between two nodes was cut at any time in `from..=to`.
@@ -141,24 +162,24 @@ impl GroundTruth {
         during.any(|cut| cut.links.covers(a, b) || cut.links.covers(b, a))
     }
 
-    pub(crate) fn slowdown(&self, key: u64, node: usize) -> Slowdown {
-        self.slowdowns.get(&(key, node)).copied().unwrap_or_default()
+    pub(crate) fn slowdown(&self, fault: usize, node: usize) -> Slowdown {
+        self.slowdowns.get(&(fault, node)).copied().unwrap_or_default()
     }
 
-    pub(crate) fn set_slowdown(&mut self, key: u64, node: usize, slowdown: Slowdown) {
-        self.slowdowns.insert((key, node), slowdown);
+    pub(crate) fn set_slowdown(&mut self, fault: usize, node: usize, slowdown: Slowdown) {
+        self.slowdowns.insert((fault, node), slowdown);
     }
 
     /// A proxy refuses everything for a node in this time.
     pub(crate) fn ports_close(&mut self, node: usize, from: Time, to: Time) {
-        self.troubles.entry(CLOSED_PORTS).or_default().push(Trouble { node, from, to });
+        self.troubles.entry(Cause::ClosedPorts).or_default().push(Trouble { node, from, to });
         self.changed(from);
     }
 
     /// Whether the node's ports were closed at any time from `since` on.
     pub(crate) fn had_closed_ports(&self, node: usize, since: Time) -> bool {
         self.troubles
-            .get(&CLOSED_PORTS)
+            .get(&Cause::ClosedPorts)
             .into_iter()
             .flatten()
             .any(|it| it.node == node && it.to >= since)
@@ -166,17 +187,17 @@ impl GroundTruth {
 
     /// Nothing listens at the address that a node advertises in this time, so the node looks dead.
     pub(crate) fn address_lost(&mut self, node: usize, from: Time, to: Time) {
-        self.troubles.entry(ADDRESS_CHANGES).or_default().push(Trouble { node, from, to });
+        self.troubles.entry(Cause::AddressChange).or_default().push(Trouble { node, from, to });
         self.changed(from);
     }
 
-    /// A fault ends. Returns the nodes that it affected.
-    pub(crate) fn trouble_ends(&mut self, at: Time, key: u64) -> Vec<usize> {
+    /// A cause ends. Returns the nodes that it affected.
+    pub(crate) fn trouble_ends(&mut self, at: Time, cause: Cause) -> Vec<usize> {
         self.changed(at);
-        if let Some(cut) = self.cuts.get_mut(&key) {
+        if let Some(cut) = cause.fault().and_then(|fault| self.cuts.get_mut(&fault)) {
             cut.to = at;
         }
-        let troubles = self.troubles.entry(key).or_default();
+        let troubles = self.troubles.entry(cause).or_default();
         for trouble in troubles.iter_mut() {
             trouble.to = at;
         }
@@ -184,25 +205,30 @@ impl GroundTruth {
     }
 
     #[cfg(feature = "lab")]
-    /// A fault ends for one of its nodes.
-    pub(crate) fn trouble_ends_of(&mut self, at: Time, key: u64, node: usize) {
+    /// A cause ends for one of its nodes.
+    pub(crate) fn trouble_ends_of(&mut self, at: Time, cause: Cause, node: usize) {
         self.changed(at);
-        let troubles = self.troubles.entry(key).or_default().iter_mut();
+        let troubles = self.troubles.entry(cause).or_default().iter_mut();
         for trouble in troubles.filter(|trouble| trouble.node == node && trouble.to == Time::MAX) {
             trouble.to = at;
         }
     }
 
     #[cfg(feature = "lab")]
-    /// When a fault affected this node. Times that have not ended last to [`Time::MAX`].
-    pub(crate) fn troubles_of(&self, key: u64, node: usize) -> impl Iterator<Item = (Time, Time)> {
-        let troubles = self.troubles.get(&key).into_iter().flatten();
+    /// When a cause affected this node. Times that have not ended last to [`Time::MAX`].
+    pub(crate) fn troubles_of(
+        &self,
+        cause: Cause,
+        node: usize,
+    ) -> impl Iterator<Item = (Time, Time)> {
+        let troubles = self.troubles.get(&cause).into_iter().flatten();
         troubles.filter(move |trouble| trouble.node == node).map(|t| (t.from, t.to))
     }
 
     /// The nodes that a fault affects or has affected.
-    pub(crate) fn troubled_by(&self, key: u64) -> Vec<usize> {
-        self.troubles.get(&key).into_iter().flatten().map(|trouble| trouble.node).collect()
+    pub(crate) fn troubled_by(&self, fault: usize) -> Vec<usize> {
+        let troubles = self.troubles.get(&Cause::Fault(fault));
+        troubles.into_iter().flatten().map(|trouble| trouble.node).collect()
     }
 
     pub(crate) fn separated(&mut self, at: Time, sides: Option<Sides>) {
@@ -267,16 +293,16 @@ impl GroundTruth {
         self.troubles(node, from, to).next().is_some()
     }
 
-    /// The faults that affected `node` in `from..=to`: the key, start and end of each.
+    /// The faults that affected `node` in `from..=to`: the cause, start and end of each.
     pub(crate) fn troubles(
         &self,
         node: usize,
         from: Time,
         to: Time,
-    ) -> impl Iterator<Item = (u64, Time, Time)> {
-        self.troubles.iter().flat_map(move |(key, all)| {
+    ) -> impl Iterator<Item = (Cause, Time, Time)> {
+        self.troubles.iter().flat_map(move |(cause, all)| {
             let during = all.iter().filter(move |t| t.node == node && t.from <= to && t.to >= from);
-            during.map(|trouble| (*key, trouble.from, trouble.to))
+            during.map(|trouble| (*cause, trouble.from, trouble.to))
         })
     }
 
@@ -364,10 +390,10 @@ mod tests {
     #[test]
     fn troubles_and_partitions_begin_and_end() {
         let mut truth = cluster(4);
-        truth.trouble_begins(at(10), 1, &[2]);
+        truth.trouble_begins(at(10), Cause::Fault(1), &[2]);
         truth.separated(at(10), Some(Sides::new(&[vec![0, 1]])));
         truth.separated(at(20), None);
-        truth.trouble_ends(at(20), 1);
+        truth.trouble_ends(at(20), Cause::Fault(1));
         for (from, to, hit) in [(1, 9, false), (1, 10, true), (15, 16, true), (21, 30, false)] {
             assert_eq!(truth.troubled(2, at(from), at(to)), hit, "{from} to {to}");
             assert_eq!(truth.apart(0, 2, at(from), at(to)), hit, "{from} to {to}");

@@ -141,6 +141,7 @@ impl Announcements {
 mod tests {
     use super::*;
     use crate::checkers::harm::fixture as harms;
+    use crate::ground_truth::Cause;
     use crate::ground_truth::Ending;
     use crate::ground_truth::fixture::{at, cluster};
     use crate::record::observed_event::fixture::event;
@@ -207,7 +208,7 @@ mod tests {
         assert!(passes(&truth, &[event(34, 0, EventKind::Joined, 1)]));
         assert!(!passes(&truth, &[event(36, 0, EventKind::Joined, 1)]));
         for (fault, is_harmful) in [(0, false), (1, true)] {
-            truth.trouble_begins(at(1), fault, &[2]);
+            truth.trouble_begins(at(1), Cause::Fault(fault), &[2]);
             assert_eq!(passes(&truth, &[event(36, 0, EventKind::Joined, 1)]), is_harmful);
         }
     }

@@ -89,6 +89,7 @@ impl Verdict {
 mod tests {
     use super::*;
     use crate::checkers::harm;
+    use crate::ground_truth::Cause;
     use crate::ground_truth::fixture::{at, cluster};
     use crate::network::Scope;
 
@@ -128,7 +129,7 @@ mod tests {
     fn a_lossy_neighbor_protects_nobody_and_a_distant_one_only_from_the_verdict_link() {
         for reason in [Reason::Link, Reason::Silent] {
             let (mut lossy, mut distant) = (verdict(reason, 5, 4), verdict(reason, 5, 4));
-            lossy.1.trouble_begins(at(10), 1, &[4]);
+            lossy.1.trouble_begins(at(10), Cause::Fault(1), &[4]);
             distant.1.cut_begins(at(10), 8, Scope::Between(vec![4], vec![0]));
             assert_eq!([&lossy, &distant].map(is_ruled_out), [false, reason == Reason::Link]);
         }

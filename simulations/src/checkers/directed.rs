@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::MemberId;
 
+use crate::ground_truth::Cause;
 use crate::scenario::{Scenario, members_of};
 
 /// For each such fault, by its number: whether a node is among its senders, and among its receivers.
-type Site = BTreeMap<u64, [bool; 2]>;
+type Site = BTreeMap<usize, [bool; 2]>;
 
 #[derive(Clone, Debug)]
 pub(super) struct DirectedFaults {
@@ -18,7 +19,7 @@ pub(super) struct DirectedFaults {
 impl DirectedFaults {
     pub(super) fn new(scenario: &Scenario) -> DirectedFaults {
         let mut of_nodes = vec![Site::new(); scenario.most_nodes()];
-        let numbered = (scenario.faults.len() as u64..).zip(&scenario.extra_faults);
+        let numbered = (scenario.faults.len()..).zip(&scenario.extra_faults);
         for (number, fault) in numbered.filter(|(_, fault)| fault.kind.is_directed()) {
             let members = |labels: &Vec<String>| {
                 BTreeSet::from_iter(labels.iter().flat_map(|label| members_of(label)))
@@ -36,10 +37,11 @@ impl DirectedFaults {
     }
 
     /// For each site, whether a fault of `node` applies to its links to that site. Faults without a direction always do.
-    pub(super) fn links_of(&self, node: usize) -> impl Iterator<Item = impl Fn(u64) -> bool> {
+    pub(super) fn links_of(&self, node: usize) -> impl Iterator<Item = impl Fn(Cause) -> bool> {
         let own = self.of_nodes.get(node);
         self.sites.iter().map(move |peer| {
-            move |fault| match own.and_then(|own| own.get(&fault)).zip(peer.get(&fault)) {
+            move |cause: Cause| match cause.fault().and_then(|it| own?.get(&it).zip(peer.get(&it)))
+            {
                 Some((&[sends, receives], &[peer_sends, peer_receives])) => {
                     (sends && peer_receives) || (peer_sends && receives)
                 }

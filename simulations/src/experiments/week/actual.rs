@@ -3,8 +3,7 @@
 use headcount_analytics::Totals;
 use headcount_state::Time;
 
-use super::FROZEN;
-use crate::ground_truth::{Ending, GroundTruth, Process};
+use crate::ground_truth::{Cause, Ending, GroundTruth, Process};
 
 /// The totals that an observer without any delay would record for `node`.
 pub(super) fn totals(truth: &GroundTruth, node: usize, end: Time) -> Totals {
@@ -24,7 +23,7 @@ pub(super) fn totals(truth: &GroundTruth, node: usize, end: Time) -> Totals {
         }
     }
     let mut frozen_ms = 0;
-    for (from, to) in truth.troubles_of(FROZEN, node) {
+    for (from, to) in truth.troubles_of(Cause::Freeze, node) {
         frozen_ms += millis(from, to.min(end));
         outage(&mut totals, from, (to < Time::MAX).then_some(to), end);
     }
@@ -66,8 +65,8 @@ mod tests {
         let third = start(&mut truth, 200, 3);
         truth.ended(at(300), third, Ending::Left);
         let fourth = start(&mut truth, 400, 4);
-        truth.trouble_begins(at(450), FROZEN, &[1]);
-        truth.trouble_ends_of(at(470), FROZEN, 1);
+        truth.trouble_begins(at(450), Cause::Freeze, &[1]);
+        truth.trouble_ends_of(at(470), Cause::Freeze, 1);
         truth.ended(at(500), fourth, Ending::Crashed);
         let totals = totals(&truth, 1, at(560));
         assert_eq!((totals.failures, totals.recoveries, totals.restarts), (3, 2, 2));

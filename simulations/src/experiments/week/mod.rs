@@ -10,6 +10,7 @@ use std::time::Duration;
 use headcount_analytics::{HistoryReport, Totals};
 use headcount_state::Time;
 
+use crate::ground_truth::Cause;
 use crate::scenario::{EngineSettings, FrozenTimers, Scenario, ScenarioError, Start};
 use crate::simulation::Simulation;
 use plan::{Act, PlannedAction};
@@ -18,9 +19,6 @@ pub(crate) use observer_history::ObserverHistory;
 
 /// The observing node. No fault affects it.
 const OBSERVER: usize = 0;
-
-/// Key of freezes in the ground truth.
-const FROZEN: u64 = u64::MAX;
 
 /// Detection time of the members. It is long, and so is the period; thus a week takes only a minute
 /// to simulate.
@@ -170,11 +168,11 @@ fn perform(simulation: &mut Simulation, node: usize, act: Act) {
         Act::Restart => simulation.restart(node),
         Act::Leave => simulation.leave(node),
         Act::Freeze => {
-            simulation.ground_truth_mut().trouble_begins(now, FROZEN, &[node]);
+            simulation.ground_truth_mut().trouble_begins(now, Cause::Freeze, &[node]);
             simulation.freeze(node, FrozenTimers::Stopped, Duration::from_millis(1));
         }
         Act::Thaw => {
-            simulation.ground_truth_mut().trouble_ends_of(now, FROZEN, node);
+            simulation.ground_truth_mut().trouble_ends_of(now, Cause::Freeze, node);
             simulation.thaw(node);
         }
     }

@@ -78,9 +78,10 @@ impl Simulation {
             let troubles =
                 world.ground_truth.troubles(index, world.now - world.config.period, world.now);
             let mut stalls = troubles
-                .filter_map(|(key, ..)| {
-                    let fault = world.scenario.faults.get(usize::try_from(key).ok()?)?;
-                    Some((fault, world.ground_truth.slowdown(key, index)))
+                .filter_map(|(cause, ..)| {
+                    let number = cause.fault()?;
+                    let fault = world.scenario.faults.get(number)?;
+                    Some((fault, world.ground_truth.slowdown(number, index)))
                 })
                 .filter(|(fault, _)| matches!(fault, Fault::Freeze(_) | Fault::Slow(_)));
             let stall = stalls.next();

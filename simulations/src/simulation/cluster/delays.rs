@@ -109,11 +109,11 @@ impl Simulation {
         let (Some(fault), slowdown) = (slowness.faults().next(), slowness.slowdown()) else {
             return;
         };
-        if self.world.ground_truth.slowdown(fault as u64, index) == slowdown {
+        if self.world.ground_truth.slowdown(fault, index) == slowdown {
             return;
         }
         let was_negligible = self.is_negligible_fault(fault);
-        self.world.ground_truth.set_slowdown(fault as u64, index, slowdown);
+        self.world.ground_truth.set_slowdown(fault, index, slowdown);
         self.view_sampler.invalidate();
         if was_negligible && !self.is_negligible_fault(fault) {
             self.world.ground_truth.changed(self.world.now);

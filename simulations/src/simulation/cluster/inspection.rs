@@ -10,6 +10,7 @@ use crate::checkers::Checkers;
 use crate::checkers::harm::OVERLOAD_PERIODS;
 use crate::checkers::quorum::VoterSample;
 use crate::checkers::status_rules::ShownMember;
+use crate::ground_truth::Cause;
 use crate::scenario::{members_of, nodes_of};
 use crate::simulation::action::Action;
 use crate::simulation::view_sampler::{judged_views, view_disagreement};
@@ -42,11 +43,10 @@ impl Simulation {
             running.sync = sync;
             let backs_off = running.engine.standing() == Standing::BackingOff;
             if running.backs_off != backs_off && self.world.scenario.expect.allows_back_off {
-                // No fault has a key that large.
-                let key = u64::MAX - index as u64;
+                let cause = Cause::BackOff(index);
                 match backs_off {
-                    true => self.world.ground_truth.trouble_begins(self.world.now, key, &[index]),
-                    false => drop(self.world.ground_truth.trouble_ends(self.world.now, key)),
+                    true => self.world.ground_truth.trouble_begins(self.world.now, cause, &[index]),
+                    false => drop(self.world.ground_truth.trouble_ends(self.world.now, cause)),
                 }
                 self.world.ground_truth.changed(self.world.now);
             }

@@ -3,6 +3,7 @@
 use headcount_state::Time;
 
 use super::{Candidates, OngoingFault, Simulation, named};
+use crate::ground_truth::Cause;
 use crate::network::{Bursts, Effect, Latency, Rule, Scope, Sides};
 use crate::scenario::{Direction, Fault, PartitionFault, Protocol, StreamTrouble};
 
@@ -72,7 +73,7 @@ impl Simulation {
 
     fn cut(&mut self, number: usize, from: Option<&[String]>, to: Option<&[String]>) -> bool {
         let (chosen, scope) = self.links_between(from, to);
-        self.world.ground_truth.cut_begins(self.world.now, number as u64, scope.clone());
+        self.world.ground_truth.cut_begins(self.world.now, number, scope.clone());
         self.add_rules(number, &chosen, vec![Rule { scope, effect: Effect::Cut }])
     }
 
@@ -137,7 +138,7 @@ impl Simulation {
     /// Adds network rules that single out `nodes`, until the fault ends.
     pub(super) fn add_rules(&mut self, fault: usize, nodes: &[usize], rules: Vec<Rule>) -> bool {
         let took_effect = self.apply_to(fault, nodes, |_, _| true);
-        self.world.ground_truth.trouble_begins(self.world.now, fault as u64, nodes);
+        self.world.ground_truth.trouble_begins(self.world.now, Cause::Fault(fault), nodes);
         (0..).zip(rules).for_each(|(key, rule)| self.world.network.add((fault, key), rule));
         took_effect
     }

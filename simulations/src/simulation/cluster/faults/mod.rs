@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use headcount_state::Time;
 
 use super::Simulation;
+use crate::ground_truth::Cause;
 use crate::network::Sides;
 use crate::scenario::{Fault, FreezeFault, nodes_of};
 use crate::simulation::action::Action;
@@ -65,7 +66,7 @@ impl Simulation {
         }
         let Some(fault) = self.world.scenario.faults.get(number).cloned() else { return };
         let took_effect = self.begin_fault(number, &fault);
-        let impaired = self.world.ground_truth.troubled_by(number as u64);
+        let impaired = self.world.ground_truth.troubled_by(number);
         self.world.recorder.fault_begins(self.world.now, number, fault.kind(), &impaired);
         if took_effect {
             self.fault_log.took_effect();
@@ -110,7 +111,11 @@ impl Simulation {
             }
             Fault::Slow(slow) => {
                 let chosen = self.choose_for(fault, Candidates::Running);
-                self.world.ground_truth.trouble_begins(self.world.now, number as u64, &chosen);
+                self.world.ground_truth.trouble_begins(
+                    self.world.now,
+                    Cause::Fault(number),
+                    &chosen,
+                );
                 self.apply_to(number, &chosen, |sim, node| {
                     sim.slow_down(number, node, slow);
                     true
@@ -176,8 +181,8 @@ impl Simulation {
             return self.end_extra_fault(number, index, fault.kind);
         }
         let Some(fault) = self.world.scenario.faults.get(number) else { return };
-        let key = number as u64;
-        let impaired = self.world.ground_truth.troubled_by(key);
+        let cause = Cause::Fault(number);
+        let impaired = self.world.ground_truth.troubled_by(number);
         self.world.recorder.fault_ends(self.world.now, number, fault.kind(), &impaired);
         match fault {
             Fault::Partition(_) => {
@@ -187,12 +192,12 @@ impl Simulation {
             // The last of several freezes keeps its full length.
             Fault::Freeze(FreezeFault { frozen: Some(_), .. }) => {}
             Fault::Freeze(_) => {
-                for node in self.world.ground_truth.trouble_ends(self.world.now, key) {
+                for node in self.world.ground_truth.trouble_ends(self.world.now, cause) {
                     self.thaw_for(number, node);
                 }
             }
             Fault::Slow(_) => {
-                for node in self.world.ground_truth.trouble_ends(self.world.now, key) {
+                for node in self.world.ground_truth.trouble_ends(self.world.now, cause) {
                     self.speed_up(number, node);
                 }
             }
@@ -204,13 +209,13 @@ impl Simulation {
             Fault::Churn(_) | Fault::Update(_) | Fault::Write(_) => {}
             _ => {
                 self.world.network.remove(number);
-                self.world.ground_truth.trouble_ends(self.world.now, key);
+                self.world.ground_truth.trouble_ends(self.world.now, cause);
             }
         }
     }
 
     fn begin_freeze(&mut self, fault: usize, freeze: &FreezeFault, nodes: Vec<usize>) -> bool {
-        self.world.ground_truth.trouble_begins(self.world.now, fault as u64, &nodes);
+        self.world.ground_truth.trouble_begins(self.world.now, Cause::Fault(fault), &nodes);
         let took_effect =
             self.apply_to(fault, &nodes, |sim, node| sim.freeze_for(fault, node, freeze));
         if let Some(frozen) = freeze.frozen {
@@ -231,7 +236,7 @@ impl Simulation {
         if frozen {
             nodes.iter().for_each(|node| self.thaw_for(fault, *node));
             if self.world.now + freeze.open >= Time::ZERO + freeze.until {
-                self.world.ground_truth.trouble_ends(self.world.now, fault as u64);
+                self.world.ground_truth.trouble_ends(self.world.now, Cause::Fault(fault));
                 return;
             }
         } else {
@@ -281,7 +286,7 @@ impl Simulation {
             self.world.nodes[other].resumes = self.world.nodes[node].life;
         }
         // One of the two is displaced, so a failure of either is not false.
-        self.world.ground_truth.trouble_begins(self.world.now, fault as u64, &[node, other]);
+        self.world.ground_truth.trouble_begins(self.world.now, Cause::Fault(fault), &[node, other]);
         self.start(other);
         true
     }

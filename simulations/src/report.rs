@@ -12,7 +12,7 @@ use serde::{Serialize, Serializer};
 pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
 /// The detail of a skipped check begins with this. [`Check`] was released without a field for it.
-const SKIPPED: &str = "skipped: ";
+pub(crate) const SKIPPED: &str = "skipped: ";
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,16 +28,6 @@ pub struct Check {
 impl Check {
     pub(crate) fn new(name: &str, pass: bool, detail: impl Into<String>) -> Check {
         Check { name: name.to_owned(), pass, detail: detail.into() }
-    }
-
-    /// A check that had nothing to measure.
-    pub(crate) fn skipped(name: &str, why: &str) -> Check {
-        Check::new(name, true, format!("{SKIPPED}{why}"))
-    }
-
-    /// Marks a check as skipped if it passed only because it had nothing to measure.
-    pub(crate) fn skipped_if(self, measured_nothing: bool, why: &str) -> Check {
-        if self.pass && measured_nothing { Check::skipped(&self.name, why) } else { self }
     }
 
     /// Whether the run gave the check nothing to measure. `detail` then says why.

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 use headcount_state::Time;
 use headcount_swim::Event;
 
-use crate::checkers::Violations;
-use crate::report::Check;
+use crate::checkers::{Finding, Violations};
 use crate::scenario::Scenario;
 use crate::util::duration::show;
 
@@ -51,11 +50,11 @@ impl Alarms {
         }
     }
 
-    pub(crate) fn finish(&self) -> Check {
+    pub(crate) fn finish(&self) -> Finding {
         match self.formed.filter(|formed| *formed < self.until) {
-            _ if self.is_lossy => Check::skipped("no_alarms", "the network loses packets"),
+            _ if self.is_lossy => Finding::skipped("no_alarms", "the network loses packets"),
             None => {
-                Check::skipped("no_alarms", "the cluster had not formed before the first fault")
+                Finding::skipped("no_alarms", "the cluster had not formed before the first fault")
             }
             Some(formed) => {
                 let calm = show(self.until.since(formed));
@@ -83,7 +82,7 @@ mod tests {
     use crate::{Fault, Targets};
 
     /// Two nodes have formed a cluster after 2 s, and one crashes at 10 s.
-    fn check(loss: f64, seconds: u64, event: &Event) -> Check {
+    fn check(loss: f64, seconds: u64, event: &Event) -> Finding {
         let crash = Fault::crash(Duration::from_secs(10), Targets::nodes(&["n1"]));
         let mut scenario = Scenario::new("calm", 2, Duration::from_secs(60)).fault(crash);
         scenario.network.loss = loss;
@@ -104,7 +103,7 @@ mod tests {
     fn only_an_alarm_between_the_forming_and_the_first_fault_fails() {
         let passes = [1, 3, 9, 10].map(|seconds| check(0.0, seconds, &Event::Isolated).pass);
         assert_eq!(passes, [true, false, false, true]);
-        assert!(check(0.01, 3, &Event::Isolated).detail.contains("loses packets"));
+        assert!(check(0.01, 3, &Event::Isolated).detail.unnamed().contains("loses packets"));
     }
 
     #[test]

@@ -12,10 +12,9 @@ use std::time::Duration;
 use headcount_state::{Life, Time};
 
 use crate::checkers::harm::Harms;
-use crate::checkers::{Metrics, Violations};
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 use crate::ground_truth::GroundTruth;
 use crate::record::{EventKind, ObservedEvent};
-use crate::report::Check;
 use crate::util::pair_map::PairMap;
 
 /// The latest end of a member that a process has reported.
@@ -86,8 +85,12 @@ impl Announcements {
                 self.within_generation += u64::from(same && kind == EventKind::Recovered);
                 if last_ended.is_some_and(|it| (life, incarnation) <= (it.life, it.incarnation)) {
                     self.violations.add(|| {
-                        format!(
-                            "{at}: node {observer} reports a process of {subject} that had ended"
+                        text!(
+                            "{at}: ",
+                            NodeId(observer),
+                            " reports a process of ",
+                            subject,
+                            " that had ended"
                         )
                     });
                 }
@@ -102,7 +105,13 @@ impl Announcements {
                         return;
                     }
                     self.violations.add(|| {
-                        format!("{at}: node {observer} reports {subject}, which died at {ended}")
+                        text!(
+                            "{at}: ",
+                            NodeId(observer),
+                            " reports ",
+                            subject,
+                            ", which died at {ended}"
+                        )
                     });
                 }
             }
@@ -126,7 +135,7 @@ impl Announcements {
             || truth.troubled_throughout(from, to).any(is_behind)
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Check {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Finding {
         let returns = self.within_generation as f64;
         metrics.insert("recovered_within_generation".to_owned(), returns);
         let fine = match self.excused {

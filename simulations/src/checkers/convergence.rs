@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
-use crate::checkers::{ALL_EXCUSED, Metrics, ended_early};
+use crate::checkers::{ALL_EXCUSED, Finding, Metrics, NodeId, Text, ended_early, text};
 use crate::ground_truth::GroundTruth;
-use crate::report::Check;
 use crate::util::duration::show;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ impl Group {
         &self,
         node: usize,
         live: impl Iterator<Item = (MemberId, Instance)>,
-    ) -> Option<String> {
+    ) -> Option<Text> {
         let mut required = self.required.iter().peekable();
         let mut missing: Vec<MemberId> = Vec::new();
         for (member, instance) in live {
@@ -47,30 +46,37 @@ impl Group {
             match required.next_if(|(id, _)| **id == member) {
                 Some((_, instances)) if instances.contains(&instance) => {}
                 Some(_) => {
-                    return Some(format!(
-                        "node {node} holds {member} in a generation that has ended"
+                    return Some(text!(
+                        NodeId(node),
+                        " holds ",
+                        member,
+                        " in a generation that has ended"
                     ));
                 }
                 None if self.tolerated.contains(&member) => {}
                 None => {
-                    return Some(format!("node {node} holds {member}, which does not run here"));
+                    return Some(text!(
+                        NodeId(node),
+                        " holds ",
+                        member,
+                        ", which does not run here"
+                    ));
                 }
             }
         }
         missing.extend(required.map(|(member, _)| *member));
         let first = missing.first()?;
-        Some(format!("node {node} lacks {} members, {first} among them", missing.len()))
+        let count = missing.len();
+        Some(text!(NodeId(node), " lacks {count} members, ", *first, " among them"))
     }
 }
 
 /// The first two views that differ.
-pub(crate) fn difference(views: &[View], hash: impl Fn(&View) -> u64) -> Option<String> {
+pub(crate) fn difference(views: &[View], hash: impl Fn(&View) -> u64) -> Option<Text> {
     let (first, rest) = views.split_first()?;
     let other = rest.iter().find(|view| hash(view) != hash(first))?;
-    Some(format!(
-        "node {} ({} live members) and node {} ({} live members) hold different records",
-        first.node, first.size, other.node, other.size
-    ))
+    let describe = |&View { node, size, .. }: &View| text!(NodeId(node), " ({size} live members)");
+    Some(text!(describe(first), " and ", describe(other), " hold different records"))
 }
 
 /// How many views of running members are compared. The other members are excused.
@@ -86,10 +92,10 @@ pub(crate) struct Convergence {
     limit: Option<Duration>,
     /// Since when every sample found equal views.
     since: Option<Time>,
-    problem: Option<String>,
+    problem: Option<Text>,
     views: JudgedViews,
     /// The result at the start of the scenario's calm phase.
-    before_calm: Option<Check>,
+    before_calm: Option<Finding>,
 }
 
 impl Convergence {
@@ -97,7 +103,7 @@ impl Convergence {
         Convergence {
             limit,
             since: None,
-            problem: Some("never compared".to_owned()),
+            problem: Some("never compared".into()),
             views: JudgedViews::default(),
             before_calm: None,
         }
@@ -109,7 +115,7 @@ impl Convergence {
     }
 
     /// Adds the final comparison and the difference that it found.
-    pub(crate) fn ends(&mut self, at: Time, problem: Option<String>, views: JudgedViews) {
+    pub(crate) fn ends(&mut self, at: Time, problem: Option<Text>, views: JudgedViews) {
         self.sampled(at, problem.is_none());
         (self.problem, self.views) = (problem, views);
     }
@@ -119,7 +125,7 @@ impl Convergence {
         &mut self,
         truth: &GroundTruth,
         at: Time,
-        problem: Option<String>,
+        problem: Option<Text>,
         views: JudgedViews,
     ) {
         (self.problem, self.views) = (problem, views);
@@ -131,7 +137,7 @@ impl Convergence {
         truth: &GroundTruth,
         end: Time,
         metrics: &mut Metrics,
-    ) -> Option<Check> {
+    ) -> Option<Finding> {
         let calm = truth.last_change();
         let took = self.since.map(|since| since.since(calm));
         let JudgedViews { judged, all } = self.views;
@@ -148,7 +154,7 @@ impl Convergence {
         Some(match took {
             Some(took) if took <= limit => {
                 let scope = if truth.is_partitioned() { "within each side, " } else { "" };
-                Check::new(
+                Finding::new(
                     name,
                     true,
                     format!(
@@ -164,15 +170,17 @@ impl Convergence {
             Some(took) => {
                 let took = show(took);
                 let late = format!("took {took} after the last change at {calm}");
-                Check::new(name, false, format!("{late}; the bound is {}", show(limit)))
+                Finding::new(name, false, format!("{late}; the bound is {}", show(limit)))
             }
             None => {
-                let problem = self.problem.as_deref().unwrap_or("no view at all");
+                let problem = self.problem.clone().unwrap_or_else(|| "no view at all".into());
                 let (early, limit) = (ended_early(calm, limit, end), show(limit));
-                let detail = format!(
-                    "not converged at the end ({end}), last change at {calm}: {problem}; the bound is {limit}{early}"
+                let detail = text!(
+                    "not converged at the end ({end}), last change at {calm}: ",
+                    problem,
+                    "; the bound is {limit}{early}"
                 );
-                Check::new(name, false, detail)
+                Finding::new(name, false, detail)
             }
         })
     }
@@ -190,7 +198,7 @@ mod tests {
     fn problem(group: &Group, live: &[(usize, usize)]) -> Option<String> {
         let live: BTreeMap<MemberId, Instance> =
             live.iter().map(|(node, life)| (member(*node), instance(*life))).collect();
-        group.mismatch(0, live.into_iter())
+        group.mismatch(0, live.into_iter()).map(|problem| problem.unnamed())
     }
 
     fn group(members: &[usize]) -> Group {
@@ -227,19 +235,19 @@ mod tests {
     #[test]
     fn different_views_are_noticed() {
         let views = [view(0, 2), view(1, 2), view(2, 1)];
-        let problem = difference(&views, |view| view.view_id).unwrap();
+        let problem = difference(&views, |view| view.view_id).unwrap().unnamed();
         assert!(problem.contains("node 2"), "{problem}");
-        assert_eq!(difference(&views[..2], |view| view.view_id), None);
-        assert_eq!(difference(&views, |view| view.sync), None);
+        assert!(difference(&views[..2], |view| view.view_id).is_none());
+        assert!(difference(&views, |view| view.sync).is_none());
     }
 
-    fn finish(samples: &[(u64, bool)], limit: u64) -> Check {
+    fn finish(samples: &[(u64, bool)], limit: u64) -> Finding {
         let mut convergence = Convergence::new(Some(Duration::from_secs(limit)));
         if let Some(((last, one), others)) = samples.split_last() {
             others.iter().for_each(|(secs, one)| convergence.sampled(at(*secs), *one));
             convergence.ends(
                 at(*last),
-                (!one).then(|| "planted".to_owned()),
+                (!one).then(|| "planted".into()),
                 JudgedViews { judged: 2, all: 2 },
             );
         }
@@ -256,10 +264,18 @@ mod tests {
     #[test]
     fn views_that_become_equal_too_late_or_differ_again_fail() {
         let late = finish(&[(11, false), (14, true), (60, true)], 3);
-        assert!(!late.pass && late.detail.contains("took 4s"), "{}", late.detail);
+        assert!(
+            !late.pass && late.detail.unnamed().contains("took 4s"),
+            "{}",
+            late.detail.unnamed()
+        );
         assert!(!finish(&[(11, true), (50, false), (51, true)], 3).pass);
         let never = finish(&[(11, true), (60, false)], 3);
-        assert!(!never.pass && never.detail.contains("planted"), "{}", never.detail);
+        assert!(
+            !never.pass && never.detail.unnamed().contains("planted"),
+            "{}",
+            never.detail.unnamed()
+        );
         assert!(!finish(&[], 3).pass);
     }
 }

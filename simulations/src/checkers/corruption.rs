@@ -3,8 +3,7 @@
 use headcount_state::{Summary, Time};
 use headcount_swim::Engine;
 
-use crate::checkers::{Metrics, Violations};
-use crate::report::Check;
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 
 /// A node's table summary, and its count of refused frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,13 +38,14 @@ impl Corruption {
     ) {
         self.received += 1;
         if after.refused != before.refused + 1 {
-            self.violations.add(|| format!("{at}: node {node} did not refuse a corrupt datagram"));
+            self.violations
+                .add(|| text!("{at}: ", NodeId(node), " did not refuse a corrupt datagram"));
         } else if after.summary != before.summary {
             self.violations.add(|| format!("{at}: a corrupt datagram changed what {node} holds"));
         }
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Option<Check> {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Option<Finding> {
         metrics.insert("corrupt_datagrams_received".to_owned(), self.received as f64);
         let fine = format!("{} corrupt datagrams, all refused", self.received);
         (self.received > 0).then(|| self.violations.check("corruption_refused", &fine))

@@ -4,10 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::MemberId;
 
-use crate::checkers::Violations;
+use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::ground_truth::{GroundTruth, Process};
 use crate::record::ObservedEvent;
-use crate::report::Check;
 use crate::scenario::event_name::{EventName, WrittenRule};
 use crate::scenario::members_of;
 
@@ -37,7 +36,7 @@ impl EventRules {
         }
     }
 
-    pub(crate) fn finish(&self, truth: &GroundTruth, faulted: &[usize]) -> Vec<Check> {
+    pub(crate) fn finish(&self, truth: &GroundTruth, faulted: &[usize]) -> Vec<Finding> {
         let rules = self.rules.iter().zip(&self.counts);
         rules.map(|(rule, counts)| self.check_rule(rule, counts, truth, faulted)).collect()
     }
@@ -48,7 +47,7 @@ impl EventRules {
         counts: &BTreeMap<(usize, Option<MemberId>), u64>,
         truth: &GroundTruth,
         faulted: &[usize],
-    ) -> Check {
+    ) -> Finding {
         let most = rule.at_most.unwrap_or(u64::MAX);
         let subjects = rule.about.as_ref().map(|labels| subjects(labels, truth, faulted));
         let mut pairs = 0u64;
@@ -77,8 +76,8 @@ impl EventRules {
                 pairs += u64::from(runs_throughout || is_wrong || rule.at_least == 0);
                 if is_wrong {
                     wrong.add(|| {
-                        let about = subject.map_or(String::new(), |s| format!(" about {s}"));
-                        format!("node {} reported {count}{about}", observer.node)
+                        let about = subject.map(|id| text!(" about ", id)).unwrap_or_default();
+                        text!(NodeId(observer.node), " reported {count}", about)
                     });
                 }
             }
@@ -95,7 +94,7 @@ impl EventRules {
             };
         }
         if uncounted > 0 {
-            check.detail += &format!(
+            check.detail += format!(
                 "\nnot counted: {uncounted} on {} of the nodes that join later, restart or end; \
                  expect.count_all_processes = true applies `at_most` to them too",
                 uncounted_nodes.len()
@@ -148,7 +147,7 @@ mod tests {
         WrittenRule { kind: EventName::Kind(EventKind::Left), about, at_least, at_most, share: 1.0 }
     }
 
-    fn check(rule: WrittenRule, seen: &[(usize, usize)]) -> Check {
+    fn check(rule: WrittenRule, seen: &[(usize, usize)]) -> Finding {
         let mut truth = cluster(4);
         truth.ended(at(5), 3, Ending::Left);
         let mut events = EventRules::new(vec![rule], 4, false);
@@ -165,7 +164,7 @@ mod tests {
         assert!(check(once(), &[(0, 3), (1, 3), (2, 3)]).pass);
         let missing = check(once(), &[(0, 3), (1, 3), (3, 3)]);
         assert!(!missing.pass);
-        assert!(missing.detail.contains("2 of 3"), "{}", missing.detail);
+        assert!(missing.detail.unnamed().contains("2 of 3"), "{}", missing.detail.unnamed());
         assert!(!check(once(), &[(0, 3), (1, 3), (2, 3), (2, 3)]).pass);
         assert!(!check(rule(Some("n3"), 1, None), &[(0, 2), (1, 3), (2, 3)]).pass);
     }

@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use crate::checkers::{Metrics, ended_early};
+use crate::checkers::{Finding, Metrics, ended_early};
 use crate::ground_truth::GroundTruth;
-use crate::report::Check;
 use crate::util::duration::show;
 
 /// Length of a window in seconds.
@@ -57,7 +56,7 @@ impl Idle {
         }
     }
 
-    pub(crate) fn finish(&self, truth: &GroundTruth, end: Time, metrics: &mut Metrics) -> Check {
+    pub(crate) fn finish(&self, truth: &GroundTruth, end: Time, metrics: &mut Metrics) -> Finding {
         let name = "idle";
         let calm = truth.last_change().as_millis().div_ceil(1_000);
         let last = (end.as_millis() / 1_000).saturating_sub(WINDOW_SECS);
@@ -70,7 +69,7 @@ impl Idle {
             format!("the bound is {}, plus {WINDOW_SECS}s to measure{early}", show(self.within));
         if calm > last || before == 0.0 {
             let detail = format!("no idle window of 5s before the faults, or none after; {wanted}");
-            return Check::new(name, false, detail);
+            return Finding::new(name, false, detail);
         }
         let bound = before * TOLERANCE;
         let rate = |from: u64| self.rate(from, from + WINDOW_SECS);
@@ -80,16 +79,16 @@ impl Idle {
         metrics.insert("idle_bytes_per_node_s_after".to_owned(), after);
         let rates = format!("{after:.0} B/s per node at the end, {before:.0} before");
         if noisy == Some(last) {
-            return Check::new(name, false, format!("not back: {rates}; {wanted}"));
+            return Finding::new(name, false, format!("not back: {rates}; {wanted}"));
         }
         // All the extra traffic of a window may lie in its first second.
         let took = Duration::from_secs(noisy.map_or(0, |from| from + 1 - calm));
         metrics.insert("idle_s".to_owned(), took.as_secs_f64());
         let found = format!("{} after the last change; {rates}", show(took));
         if took <= self.within {
-            return Check::new(name, true, found);
+            return Finding::new(name, true, found);
         }
-        Check::new(name, false, format!("{found}; the bound is {}", show(self.within)))
+        Finding::new(name, false, format!("{found}; the bound is {}", show(self.within)))
     }
 
     /// Bytes per second and sending node in `from..to`, in seconds.
@@ -117,7 +116,7 @@ mod tests {
         let mut truth = cluster(3);
         truth.separated(at(20), None);
         let check = idle.finish(&truth, at(end), &mut Metrics::new());
-        (check.pass, check.detail)
+        (check.pass, check.detail.unnamed())
     }
 
     #[test]

@@ -5,8 +5,7 @@
 
 use headcount_state::{Claim, Life, MAX_GENERATION_LEAD, Time};
 
-use crate::checkers::Violations;
-use crate::report::Check;
+use crate::checkers::{Finding, NodeId, Violations, text};
 
 /// The largest version that each process had of itself, by process number.
 #[derive(Debug, Default)]
@@ -40,7 +39,8 @@ impl Incarnations {
             let (was, i) = largest;
             self.violations.add(|| {
                 let (from, to) = (was.generation, life.generation);
-                format!("{at}: node {node} fell back from {from}/{i} to {to}/{}", current.1)
+                let j = current.1;
+                text!("{at}: ", NodeId(node), " fell back from {from}/{i} to {to}/{j}")
             });
         }
         self.largest[process] = Some(current.max(largest));
@@ -55,14 +55,18 @@ impl Incarnations {
                 let id = claim.id;
                 let (held, i) = (version.0.generation, version.1);
                 let (largest, j) = (largest.0.generation, largest.1);
-                format!(
-                    "{at}: node {node} has {held}/{i} of {id}, whose own version is {largest}/{j}"
+                text!(
+                    "{at}: ",
+                    NodeId(node),
+                    " has {held}/{i} of ",
+                    id,
+                    ", whose own version is {largest}/{j}"
                 )
             });
         }
     }
 
-    pub(crate) fn finish(&self) -> Check {
+    pub(crate) fn finish(&self) -> Finding {
         self.violations.check("incarnations_owned", "only owners raised their incarnations")
     }
 }

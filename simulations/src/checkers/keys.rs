@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
-use headcount_store::{Held, Item, Message, Store, Update};
+use headcount_store::{Held, Item, Message, Owner, Store, Update};
 
-use crate::checkers::{ALL_EXCUSED, Metrics, Violations};
-use crate::report::Check;
+use crate::checkers::{ALL_EXCUSED, Finding, Metrics, Text, Violations, text};
 
 /// All members must hold the same keys this long after the last write, and after their views became equal.
 const SETTLED: Duration = Duration::from_secs(5);
@@ -23,7 +22,7 @@ pub(crate) struct Keys {
     /// Since when views were equal and nobody wrote.
     calm: Option<Time>,
     /// How the members' keys differ at the end of the run.
-    difference: Option<String>,
+    difference: Option<Text>,
     /// The number of members that are compared in the end.
     judged: usize,
     /// For how long members held different keys although all was calm.
@@ -85,15 +84,19 @@ impl Keys {
                 let past = self.past.0.get(&(item, revision));
                 if !past.is_some_and(|(_, sums)| sums.contains(&sum)) {
                     self.invented.add(|| {
-                        format!(
-                            "{now}: process {process} holds {item:?} at {revision}, which never was"
+                        text!(
+                            "{now}: process {process} holds ",
+                            describe_item(item),
+                            " at {revision}, which never was"
                         )
                     });
                 }
                 if revision < before {
                     self.reverted.add(|| {
-                        format!(
-                            "{now}: process {process} holds {item:?} at {revision} after {before}"
+                        text!(
+                            "{now}: process {process} holds ",
+                            describe_item(item),
+                            " at {revision} after {before}"
                         )
                     });
                 }
@@ -141,11 +144,11 @@ impl Keys {
     }
 
     /// Records the final comparison of the members' keys.
-    pub(crate) fn ends(&mut self, difference: Option<String>, judged: usize) {
+    pub(crate) fn ends(&mut self, difference: Option<Text>, judged: usize) {
         (self.difference, self.judged) = (difference, judged);
     }
 
-    pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Check> {
+    pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Finding> {
         let is_settled = self.calm.is_some_and(|calm| end.since(calm) >= SETTLED);
         let difference = self.difference.as_ref().filter(|_| is_settled);
         let mut insert = |name: &str, value: f64| metrics.insert(format!("keys_{name}"), value);
@@ -164,7 +167,7 @@ impl Keys {
         insert("changes_sent", self.copies as f64);
         insert("bytes_sent", self.bytes as f64);
         let is_unused = self.past.0.is_empty();
-        let unless_unused = |check: Check| check.skipped_if(is_unused, "nothing was written");
+        let unless_unused = |check: Finding| check.skipped_if(is_unused, "nothing was written");
         vec![
             unless_unused(
                 self.invented.check("keys_are_real", "members held only what owners had written"),
@@ -173,16 +176,30 @@ impl Keys {
                 self.reverted
                     .check("keys_never_revert", "no member went back to an earlier revision"),
             ),
-            Check::new(
+            Finding::new(
                 "keys_converged",
                 difference.is_none(),
-                difference
-                    .cloned()
-                    .unwrap_or_else(|| format!("{} members held the same in the end", self.judged)),
+                difference.cloned().unwrap_or_else(|| {
+                    format!("{} members held the same in the end", self.judged).into()
+                }),
             )
             .skipped_if(!is_settled, "the run did not end with 5s of equal views and no writes")
             .skipped_if(self.judged == 0, ALL_EXCUSED),
         ]
+    }
+}
+
+/// A digest in the form of its `Debug` output, in which the report can name the owner.
+pub(crate) fn describe_held(&Held { item, revision, sum }: &Held) -> Text {
+    text!("Held {{ item: ", describe_item(item), ", revision: {revision}, sum: {sum} }}")
+}
+
+fn describe_item(item: Item) -> Text {
+    match item {
+        Item::Keys(Owner { member, instance }) => {
+            text!("Keys(Owner {{ member: ", member, ", instance: {instance:?} }})")
+        }
+        Item::Entry(_) => text!("{item:?}"),
     }
 }
 
@@ -203,7 +220,7 @@ mod tests {
     fn keys_that_differ_after_five_calm_seconds_are_noticed() {
         let mut keys = Keys::default();
         keys.sampled(at(10), true, true);
-        keys.ends(Some("planted".to_owned()), 2);
+        keys.ends(Some("planted".into()), 2);
         let [early, late] = [14, 15].map(|end| keys.finish(at(end), &mut Metrics::new()).remove(2));
         assert!(early.is_skipped() && !late.pass);
     }

@@ -6,8 +6,7 @@ use std::time::Duration;
 use headcount_lead::Token;
 use headcount_state::Time;
 
-use crate::checkers::{Metrics, Violations};
-use crate::report::Check;
+use crate::checkers::{Finding, Metrics, Violations};
 use crate::scenario::Scenario;
 
 /// The time allowed for a Raft election. A group must have a leader again after two leases plus this time.
@@ -72,7 +71,7 @@ impl Leaders {
         }
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Check; 3] {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Finding; 3] {
         metrics.insert("leader_changes".to_owned(), self.changes as f64);
         [
             self.two

@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use headcount_state::MemberId;
 use headcount_wire::{Body, ClusterId, DatagramMessage, Frame, FrameMessage};
 
-use crate::checkers::Violations;
+use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::record::{EventKind, ObservedEvent};
-use crate::report::Check;
 
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
@@ -32,7 +31,13 @@ impl Marks {
                 self.ended += 1;
                 if self.remove(process, member) {
                     self.violations.add(|| {
-                        format!("{at}: node {observer} shows {member} as reachable without an ack")
+                        text!(
+                            "{at}: ",
+                            NodeId(observer),
+                            " shows ",
+                            member,
+                            " as reachable without an ack"
+                        )
                     });
                 }
             }
@@ -78,7 +83,7 @@ impl Marks {
     }
 
     /// `None` if no member has become reachable again.
-    pub(crate) fn finish(&self) -> Option<Check> {
+    pub(crate) fn finish(&self) -> Option<Finding> {
         let fine = format!("{} times, always after the member's own ack", self.ended);
         (self.ended > 0).then(|| self.violations.check("reachable_after_ack", &fine))
     }

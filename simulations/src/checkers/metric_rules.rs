@@ -1,20 +1,19 @@
 //! Checks the metric rules of a scenario: bounds of measurements.
 
-use crate::checkers::Metrics;
-use crate::report::Check;
+use crate::checkers::{Finding, Metrics};
 use crate::scenario::MetricRule;
 
 /// One check per rule. A missing metric fails.
-pub(crate) fn check_rules(rules: &[MetricRule], metrics: &Metrics) -> Vec<Check> {
+pub(crate) fn check_rules(rules: &[MetricRule], metrics: &Metrics) -> Vec<Finding> {
     rules.iter().map(|rule| check_rule(rule, metrics)).collect()
 }
 
-fn check_rule(rule: &MetricRule, metrics: &Metrics) -> Check {
+fn check_rule(rule: &MetricRule, metrics: &Metrics) -> Finding {
     let check = format!("metric_{}", rule.name);
     let Some(value) = metrics.get(&rule.name) else {
         let known: Vec<&str> = metrics.keys().map(String::as_str).collect();
         let detail = format!("this run has no such metric; it has {}", known.join(", "));
-        return Check::new(&check, false, detail);
+        return Finding::new(&check, false, detail);
     };
     let least = rule.at_least.unwrap_or(f64::NEG_INFINITY);
     let most = rule.at_most.unwrap_or(f64::INFINITY);
@@ -25,7 +24,7 @@ fn check_rule(rule: &MetricRule, metrics: &Metrics) -> Check {
         (None, None) => "anything".to_owned(),
     };
     let is_unmeasured = *value == 0.0 && ["fault_traffic", "fault_probes"].contains(&&*rule.name);
-    Check::new(&check, (least..=most).contains(value), format!("{value}, expected {bounds}"))
+    Finding::new(&check, (least..=most).contains(value), format!("{value}, expected {bounds}"))
         .skipped_if(is_unmeasured, "no traffic during faults could be compared with idle traffic")
 }
 

@@ -8,8 +8,7 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 use headcount_swim::{Engine, Event, Member};
 
-use crate::checkers::Violations;
-use crate::report::Check;
+use crate::checkers::{Finding, NodeId, Violations, text};
 
 /// The mirrors of larger clusters would take too much time and memory.
 const NODES_MAX: usize = 100;
@@ -70,7 +69,7 @@ impl Mirrors {
         }
     }
 
-    pub(crate) fn finish(&self) -> Check {
+    pub(crate) fn finish(&self) -> Finding {
         self.violations.check("changes_reported", "events reported every change of a member")
     }
 }
@@ -86,7 +85,11 @@ impl Mirror {
                 (listed, reported) => {
                     return violations.add(|| {
                         let (listed, reported) = (describe(listed.as_ref()), describe(reported));
-                        format!("{now}: node {node} lists {listed}, but its events show {reported}")
+                        text!(
+                            "{now}: ",
+                            NodeId(node),
+                            " lists {listed}, but its events show {reported}"
+                        )
                     });
                 }
             }

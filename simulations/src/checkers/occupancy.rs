@@ -3,8 +3,7 @@
 use headcount_state::Time;
 use headcount_swim::Part;
 
-use crate::checkers::{Metrics, Violations};
-use crate::report::Check;
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 
 #[derive(Debug, Default)]
 pub(crate) struct Occupancy {
@@ -21,12 +20,13 @@ impl Occupancy {
                 None => self.peaks.push((name, len)),
             }
             if len > bound {
-                self.violations.add(|| format!("{at}: node {node} has {len} {name}, over {bound}"));
+                self.violations
+                    .add(|| text!("{at}: ", NodeId(node), " has {len} {name}, over {bound}"));
             }
         }
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Check {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Finding {
         let peaks = self.peaks.iter();
         metrics.extend(peaks.map(|(name, peak)| (format!("peak_{name}"), *peak as f64)));
         self.violations.check("parts_bounded", "all parts stayed within their bounds")

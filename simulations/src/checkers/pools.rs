@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use headcount_state::{Tags, Time};
 
-use crate::checkers::Violations;
-use crate::report::Check;
+use crate::checkers::{Finding, NodeId, Violations, text};
 
 /// The bound, in detection times.
 const ENDS_AFTER: u32 = 2;
@@ -57,13 +56,17 @@ impl Pools {
                 self.needed.insert(node, since);
             } else {
                 self.violations.add(|| {
-                    format!("{now}: node {node} is damped; {serving} of {size} in its pool serve")
+                    text!(
+                        "{now}: ",
+                        NodeId(node),
+                        " is damped; {serving} of {size} in its pool serve"
+                    )
                 });
             }
         }
     }
 
-    pub(crate) fn finish(&self) -> Check {
+    pub(crate) fn finish(&self) -> Finding {
         let check = self.violations.check("pools_serve", "damping left half of each pool serving");
         check.skipped_if(!self.has_seen_damping, "no member was damped")
     }

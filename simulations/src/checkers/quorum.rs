@@ -12,8 +12,7 @@ use headcount_state::Time;
 use headcount_swim::{Config, Electorate};
 
 use crate::checkers::link_history::{LinkHistories, LinkState};
-use crate::checkers::{Metrics, Violations};
-use crate::report::Check;
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 
 /// After a cut, majorities are gained and lost within the detection time and this margin.
 const MARGIN: Duration = Duration::from_secs(2);
@@ -205,13 +204,17 @@ impl Quorums {
             if !sample.majority {
                 let (node, size) = (sample.node, self.size);
                 self.missing.add(|| {
-                    format!("{now}: node {node} reaches {votes} of {size} voters, has no majority")
+                    text!(
+                        "{now}: ",
+                        NodeId(node),
+                        " reaches {votes} of {size} voters, has no majority"
+                    )
                 });
             }
         }
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Check; 2] {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Finding; 2] {
         for (name, count) in [
             ("quorum_looks_while_parted", self.partitioned),
             ("quorum_majorities_seen", self.majorities),

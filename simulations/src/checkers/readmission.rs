@@ -19,11 +19,10 @@ use headcount_state::{Life, Serving, Time};
 
 use crate::checkers::completeness::{Listed, Survivor};
 use crate::checkers::link_history::LinkState;
-use crate::checkers::{Metrics, Violations};
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 use crate::ground_truth::GroundTruth;
 use crate::network::Path;
 use crate::record::{EventKind, ObservedEvent};
-use crate::report::Check;
 
 /// The bounds, in detection times.
 const ALIVE_AFTER: u32 = 2;
@@ -122,8 +121,12 @@ impl Readmission {
                     .or_else(|| observer.listed.iter().find(is_cloned));
                 let example = |state: &str| {
                     let (by, node) = (observer.node, member.node);
-                    format!(
-                        "{now}: node {by} does not show node {node} as {state}; it is back since {ended}"
+                    text!(
+                        "{now}: ",
+                        NodeId(by),
+                        " does not show ",
+                        NodeId(node),
+                        " as {state}; it is back since {ended}"
                     )
                 };
                 self.alive.1 += 1;
@@ -207,7 +210,7 @@ impl Readmission {
         }
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Check; 2] {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> [Finding; 2] {
         let all = self.changes.values().flat_map(BTreeMap::values).flat_map(|it| it.counts);
         metrics.insert("serving_changes".to_owned(), all.max().unwrap_or(0).into());
         [

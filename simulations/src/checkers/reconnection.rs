@@ -11,9 +11,8 @@ use headcount_state::Time;
 
 use crate::checkers::completeness::Survivor;
 use crate::checkers::link_history::LinkState;
-use crate::checkers::{Metrics, Violations};
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 use crate::network::Path;
-use crate::report::Check;
 
 /// The bounds, in detection times.
 const BY_DATAGRAMS: u32 = 12;
@@ -68,13 +67,19 @@ impl Reconnection {
             let is_apart = |other: &usize| groups.get(other).is_some_and(|it| it != group);
             if let Some(other) = candidates(*node).into_iter().find(is_apart) {
                 self.violations.add(|| {
-                    format!("{now}: node {node} knows the address of node {other}, and their groups are still apart")
+                    text!(
+                        "{now}: ",
+                        NodeId(*node),
+                        " knows the address of ",
+                        NodeId(other),
+                        ", and their groups are still apart"
+                    )
                 });
             }
         }
     }
 
-    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Check {
+    pub(crate) fn finish(&self, metrics: &mut Metrics) -> Finding {
         metrics.insert("groups_merge_samples".to_owned(), self.applied as f64);
         let check = self.violations.check("groups_merge", "connected groups merged in time");
         check.skipped_if(self.applied == 0, "its conditions never held")

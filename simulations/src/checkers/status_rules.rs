@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount_state::{MemberId, Status, Time};
 use headcount_swim::Member;
 
-use crate::checkers::Violations;
-use crate::report::Check;
+use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::scenario::{Shown, StatusRule};
 
 #[derive(Clone, Copy, Debug)]
@@ -71,13 +70,13 @@ impl StatusRules {
             if !matches(rule.shown, seen) {
                 found.wrong.add(|| {
                     let status = seen.map_or("absent".to_owned(), |it| it.describe(rule.shown));
-                    format!("node {observer} shows {member} as {status} at {at}")
+                    text!(NodeId(observer), " shows ", *member, " as {status} at {at}")
                 });
             }
         }
     }
 
-    pub(crate) fn finish(&self, rules: &[StatusRule]) -> Vec<Check> {
+    pub(crate) fn finish(&self, rules: &[StatusRule]) -> Vec<Finding> {
         let judged = rules.iter().enumerate().map(|(number, rule)| {
             let shown = format!("{:?}", rule.shown).to_lowercase();
             let expected = format!("{} to be {shown}", rule.about.join(", "));

@@ -5,10 +5,9 @@ use std::time::Duration;
 use headcount_state::Time;
 use headcount_wire::{MAX_FRAME_BYTES, MAX_REPLY_BYTES};
 
-use crate::checkers::{Metrics, Violations};
+use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 use crate::network::PACKET_HEADER_BYTES;
 use crate::network::PREFIX_BYTES;
-use crate::report::Check;
 
 /// Rates are means over windows of this length.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -124,8 +123,9 @@ impl TrafficBounds {
             }
         };
         if bytes > bound {
-            self.oversized
-                .add(|| format!("{at}: node {node} sent a {what:?} of {bytes} B, over {bound} B"));
+            self.oversized.add(|| {
+                text!("{at}: ", NodeId(node), " sent a {what:?} of {bytes} B, over {bound} B")
+            });
         }
         if at >= self.calm_from {
             self.calm_bytes += bytes as u64;
@@ -144,7 +144,7 @@ impl TrafficBounds {
     }
 
     pub(crate) fn seal_failed(&mut self, at: Time, node: usize) {
-        self.unsealed.add(|| format!("{at}: node {node} could not encrypt a datagram"));
+        self.unsealed.add(|| text!("{at}: ", NodeId(node), " could not encrypt a datagram"));
     }
 
     #[cfg(feature = "lab")]
@@ -162,7 +162,7 @@ impl TrafficBounds {
         self.senders.iter().fold(Packets::default(), |sum, sender| sum.and(sender.packets))
     }
 
-    pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Check> {
+    pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Finding> {
         let nodes = self.senders.len().max(1) as f64;
         let seconds = end.as_secs_f64().max(1e-6);
         let window = WINDOW.as_secs_f64();
@@ -191,13 +191,15 @@ impl TrafficBounds {
             (self.unsealed.count() > 0).then(|| self.unsealed.check("datagrams_sealed", "")),
         );
         checks.extend(self.max_rate.map(|bound| {
-            let detail =
-                format!("node {busiest} sent {peak_rate:.0} B/s in its busiest {window} s, bound {bound} B/s");
-            Check::new("peak_rate", peak_rate <= bound, detail)
+            let detail = text!(
+                NodeId(busiest),
+                " sent {peak_rate:.0} B/s in its busiest {window} s, bound {bound} B/s"
+            );
+            Finding::new("peak_rate", peak_rate <= bound, detail)
         }));
         checks.extend(self.max_calm_rate.map(|bound| {
             let detail = format!("{calm_rate:.0} B/s per node at the end, bound {bound} B/s");
-            Check::new("calm_rate", calm_rate <= bound, detail)
+            Finding::new("calm_rate", calm_rate <= bound, detail)
         }));
         checks
     }

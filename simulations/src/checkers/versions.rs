@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use headcount_state::{Life, MemberId};
 
-use crate::checkers::Violations;
+use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::record::{EventKind, ObservedEvent};
-use crate::report::Check;
 use crate::util::pair_map::PairMap;
 
 /// The largest version of each member that each process has reported.
@@ -43,16 +42,19 @@ impl Versions {
             let ObservedEvent { at, observer, .. } = *event;
             self.violations.add(|| {
                 let ((from, i), (to, j)) = (largest, reported);
-                format!(
-                    "{at}: node {observer} went back from {}/{i} to {}/{j} of {subject}",
-                    from.generation, to.generation
+                let (from, to) = (from.generation, to.generation);
+                text!(
+                    "{at}: ",
+                    NodeId(observer),
+                    " went back from {from}/{i} to {to}/{j} of ",
+                    subject
                 )
             });
         }
         entry.set(largest.max((life, event.incarnation)));
     }
 
-    pub(crate) fn finish(&self) -> Check {
+    pub(crate) fn finish(&self) -> Finding {
         self.violations.check("versions_never_fall", "no version fell")
     }
 }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::Time;
 
-use crate::report::{Check, Met};
+use crate::checkers::{Finding, Text};
+use crate::report::Met;
 use crate::scenario::{ExtraFault, ExtraFaultKind, Fault};
 use crate::simulation::world::World;
 
@@ -14,7 +15,7 @@ pub(crate) struct FaultLog {
     /// The number of each fault, with each node that it has struck.
     strikes: BTreeSet<(usize, usize)>,
     /// Why faults had no effect.
-    ineffective: Vec<String>,
+    ineffective: Vec<Text>,
     fired: u64,
     /// The restarted processes that no seed has let in, with the labels of their nodes.
     without_seed: BTreeMap<usize, String>,
@@ -59,8 +60,8 @@ impl FaultLog {
         self.fired += 1;
     }
 
-    pub(crate) fn had_no_effect(&mut self, why: String) {
-        self.ineffective.push(why);
+    pub(crate) fn had_no_effect(&mut self, why: impl Into<Text>) {
+        self.ineffective.push(why.into());
     }
 
     /// A step of a fault struck this node, or none.
@@ -84,16 +85,16 @@ impl FaultLog {
     }
 
     /// Checks that every fault had an effect.
-    pub(crate) fn check(&self, world: &World) -> Check {
-        let fired = format!("{} struck", self.fired);
-        let ineffective: Vec<String> =
-            self.ineffective.iter().cloned().chain(self.idle_faults(world)).collect();
+    pub(crate) fn check(&self, world: &World) -> Finding {
+        let fired = Text::from(format!("{} struck", self.fired));
+        let idle = self.idle_faults(world).into_iter().map(Text::from);
+        let ineffective: Vec<Text> = self.ineffective.iter().cloned().chain(idle).collect();
         let pass = ineffective.is_empty();
-        let mut detail = if pass { fired } else { ineffective.join("\n") };
+        let mut detail = if pass { fired } else { Text::join(ineffective, "\n") };
         if let Some(first) = self.without_seed.values().next() {
             let more = BTreeSet::from_iter(self.without_seed.values()).len() - 1;
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            detail += &format!(
+            detail += format!(
                 "\n{first}{more} restarted without a working seed; raise start.seeds, or give the fault `memory = true`"
             );
         }
@@ -101,9 +102,9 @@ impl FaultLog {
             let path = world.scenario.fault_path("extra_faults", *index);
             let nodes = nodes.iter().filter_map(|node| world.nodes.get(*node));
             let labels = Vec::from_iter(nodes.map(|node| node.label.as_str())).join(", ");
-            detail += &format!("\n{path}, a deploy, skipped nodes that were not running: {labels}");
+            detail += format!("\n{path}, a deploy, skipped nodes that were not running: {labels}");
         }
-        Check::new("faults_struck", pass, detail)
+        Finding::new("faults_struck", pass, detail)
     }
 
     /// Faults that are over and affected no message. An MTU is exempt: small datagrams are meant to

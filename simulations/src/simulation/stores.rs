@@ -11,6 +11,7 @@ use headcount_swim::{Event, follow_members};
 use headcount_wire::{decode_store_message, encode_store_message, store_room};
 
 use crate::checkers::traffic::PacketKind;
+use crate::checkers::{NodeId, Text, text};
 use crate::network::SegmentKind;
 use crate::scenario::WriteFault;
 use crate::simulation::action::{Action, Call, CallContent};
@@ -184,7 +185,7 @@ pub(crate) fn write_keys(
     node: usize,
     write: &WriteFault,
     number: u64,
-) -> Option<Result<(), String>> {
+) -> Option<Result<(), Text>> {
     let running = world.nodes[node].running.as_mut()?;
     let store = running.store.as_mut()?;
     let (now, mut batch) = (running.clock.local(world.now), Batch::default());
@@ -206,5 +207,5 @@ pub(crate) fn write_keys(
         }
     }
     let written = written.and(store.write(now, batch).map(drop));
-    Some(written.map_err(|error| format!("node {node} cannot write: {error}")))
+    Some(written.map_err(|error| text!(NodeId(node), " cannot write: {error}")))
 }

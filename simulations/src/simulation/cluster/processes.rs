@@ -8,6 +8,7 @@ use headcount_state::{Name, Update};
 
 use super::Simulation;
 use super::faults::live_addresses;
+use crate::checkers::{NodeId, text};
 use crate::ground_truth::Ending;
 use crate::simulation::action::Action;
 use crate::simulation::clock::ProcessClock;
@@ -83,7 +84,7 @@ impl Simulation {
         ) {
             Ok(booted) => booted,
             Err(error) => {
-                self.fault_log.had_no_effect(format!("node {index} cannot start: {error}"));
+                self.fault_log.had_no_effect(text!(NodeId(index), " cannot start: {error}"));
                 return false;
             }
         };

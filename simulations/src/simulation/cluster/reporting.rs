@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use headcount_store::Held;
 
 use super::Simulation;
-use crate::checkers::{is_expectation, metric_rules};
+use crate::checkers::keys::describe_held;
+use crate::checkers::{Text, is_expectation, metric_rules, text};
 use crate::report::{Check, Report};
 use crate::simulation::node::Node;
 use crate::simulation::view_sampler::{judged_views, view_disagreement};
@@ -28,7 +29,7 @@ impl Simulation {
         self.world.checkers.keys.ends(keys, views.judged);
         let mut metrics = BTreeMap::new();
         let faulted: Vec<usize> = self.fault_log.faulted().iter().copied().collect();
-        let mut checks = self.world.checkers.finish(
+        let mut findings = self.world.checkers.finish(
             &self.world.scenario,
             &self.world.ground_truth,
             self.world.now,
@@ -36,13 +37,14 @@ impl Simulation {
             &mut metrics,
         );
         if self.world.scenario.fault_times().next().is_some() {
-            checks.push(self.fault_log.check(&self.world));
+            findings.push(self.fault_log.check(&self.world));
         }
-        self.name_members_in_back_off(&mut checks);
         self.add_counters(&mut metrics);
-        checks.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
+        findings.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
+        let mut checks: Vec<Check> =
+            findings.into_iter().map(|finding| finding.into_check(|| self.names())).collect();
+        self.name_members_in_back_off(&mut checks);
         for check in checks.iter_mut().filter(|check| !check.pass) {
-            check.detail = self.names().fill_in(&check.detail);
             let scenario = &self.world.scenario;
             if let Some(written) = scenario.written_for().filter(|_| is_expectation(&check.name)) {
                 let nodes = scenario.nodes;
@@ -85,7 +87,7 @@ impl Simulation {
             let check = convergence.finish(&self.world.ground_truth, end, &mut report.metrics);
             if let Some(check) = check.filter(|check| check.pass) {
                 report.checks.retain(|found| found.name != check.name);
-                report.checks.insert(0, check);
+                report.checks.insert(0, check.into_check(|| self.names()));
                 self.name_members_in_back_off(&mut report.checks);
             }
         }
@@ -116,16 +118,17 @@ impl Simulation {
 }
 
 /// How the keys that two nodes hold differ.
-fn describe_difference(nodes: &[&Node; 2]) -> String {
+fn describe_difference(nodes: &[&Node; 2]) -> Text {
     let held = nodes.map(|node| {
         let store = node.running.as_ref().and_then(|running| running.store.as_ref());
         store.into_iter().flat_map(|store| store.held()).collect::<Vec<Held>>()
     });
     let only = |a: usize| {
-        let only: Vec<&Held> = held[a].iter().filter(|own| !held[1 - a].contains(own)).collect();
-        format!("{} holds {only:?}", nodes[a].label)
+        let only = held[a].iter().filter(|own| !held[1 - a].contains(own));
+        let label = &nodes[a].label;
+        text!("{label} holds [", Text::join(only.map(describe_held), ", "), "]")
     };
-    format!("{}; {}", only(0), only(1))
+    text!(only(0), "; ", only(1))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use headcount_state::{OwnAttributes, Time};
 
 use super::{Candidates, OngoingFault, Simulation, named};
+use crate::checkers::{NodeId, text};
 use crate::scenario::{SeedsFault, UpdateFault, WriteFault};
 use crate::simulation::stores;
 
@@ -94,7 +95,7 @@ impl Simulation {
             self.world.recorder.tags_changed(truth, self.world.now, running.process, version);
         }
         if let Err(error) = changed {
-            self.fault_log.had_no_effect(format!("node {index} cannot change: {error}"));
+            self.fault_log.had_no_effect(text!(NodeId(index), " cannot change: {error}"));
         }
         self.world.ground_truth.changed(self.world.now);
         self.drain_engine(index);

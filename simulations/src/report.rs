@@ -142,6 +142,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { scenario, seed, nodes, virtual_s, trace_hash, .. } = self;
         writeln!(f, "{scenario} seed {seed}: {nodes} nodes, {virtual_s} s, trace {trace_hash}")?;
+
         let metric = |name: &str| self.metrics.get(name).copied().unwrap_or_default();
         let is_strict = self.checks.iter().any(|check| check.name == "no_running_member_fails");
         if metric("excused_failures") > 0.0 {
@@ -154,6 +155,7 @@ impl fmt::Display for Report {
             let members = if count > 1.0 { "members were" } else { "member was" };
             writeln!(f, "  note: {count} running {members} declared failed{advice}")?;
         }
+
         for check in &self.checks {
             let (mark, detail) = match check.detail.strip_prefix(SKIPPED) {
                 _ if !check.pass => ("FAIL", check.detail.as_str()),
@@ -162,6 +164,7 @@ impl fmt::Display for Report {
             };
             writeln!(f, "  {mark} {}: {}", check.name, detail.replace('\n', "\n       "))?;
         }
+
         match (self.outcome(), &self.expected_to_fail) {
             (Outcome::FailedAsExpected, Some(reason)) => {
                 writeln!(f, "  failed as expected: {reason}")

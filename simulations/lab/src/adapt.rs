@@ -73,8 +73,10 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             setups.extend(Period::ALL.map(|period| Setup { links, detector, period }));
         }
     }
+
     let of = |setup: usize| args.seeds.clone().map(move |seed| (setup, seed));
     let work: Vec<(usize, u64)> = (0..setups.len()).flat_map(of).collect();
+
     let mut progress = Progress::new(work.len());
     let mut ended = BTreeMap::new();
     let play = |(setup, seed): &(usize, u64)| {
@@ -86,6 +88,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         ended.insert(number, outcome);
     });
     progress.end();
+
     let mut outcomes: Vec<Vec<AdaptiveTrial>> = vec![Vec::new(); setups.len()];
     for (number, outcome) in ended {
         let (setup, seed) = work[number];
@@ -93,6 +96,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         let broke = |why| Failure::Unmet(format!("{name}, seed {seed}: {why}"));
         outcomes[setup].push(outcome.map_err(broke)?);
     }
+
     let rows: Vec<Row> = setups.iter().zip(&outcomes).map(|(setup, of)| row(*setup, of)).collect();
     if args.json { output::json(&rows) } else { output::raw(&show(&rows)) }
 }
@@ -127,6 +131,7 @@ fn show(rows: &[Row]) -> String {
         "bytes per node and s",
         "datagrams per node and s",
     ];
+
     let cells = |row: &Row| {
         let found = |of: fn(&Summary) -> f64| {
             row.detected_s.as_ref().map_or("-".to_owned(), |found| short(of(found)))
@@ -144,5 +149,6 @@ fn show(rows: &[Row]) -> String {
             short(row.datagrams_per_node_s),
         ]
     };
+
     table::markdown(titles.map(str::to_owned).to_vec(), rows.iter().map(cells)) + "\n"
 }

@@ -173,6 +173,7 @@ fn measure(
             }
         }
     }
+
     let mut progress = Progress::new(work.len());
     let mut ended = BTreeMap::new();
     let play = |job: &Job| {
@@ -185,6 +186,7 @@ fn measure(
         ended.insert(number, sample);
     });
     progress.end();
+
     let mut samples: Vec<Vec<Sample>> = vec![Vec::new(); rows.len() * detectors.len()];
     let mut wall_s = vec![0.0; samples.len()];
     for (number, result) in ended {
@@ -196,6 +198,7 @@ fn measure(
         samples[place].push(sample);
         wall_s[place] += seconds;
     }
+
     let both = rows.iter().flat_map(|row| detectors.iter().map(move |detector| (row, detector)));
     let pooled =
         both.zip(samples.iter().zip(wall_s)).map(|((row, detector), (samples, wall_s))| Timed {

@@ -86,6 +86,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }
     });
     let WeekReport { seen, members } = result.map_err(unusable)?;
+
     let report = ReportView::new("n0", &seen);
     let wrong = members.iter().filter(|member| !member.is_right()).count();
     let result = WeekResult {
@@ -97,6 +98,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         compared: members.iter().map(line).collect(),
         report: &report,
     };
+
     if args.form.is_json() {
         output::json(&result)?;
     } else {

@@ -56,6 +56,7 @@ impl Announcements {
         if kind == EventKind::Isolated {
             self.isolated.insert(observer, at);
         }
+
         let Some(subject) = event.subject else { return };
         if kind == EventKind::Forgotten {
             let mut entry = self.ended_lives.of(process, subject);
@@ -64,6 +65,7 @@ impl Announcements {
                 entry.set(Ended { life, incarnation: u32::MAX, dead: true });
             }
         }
+
         let Some(life) = event.life else { return };
         let incarnation = if kind == EventKind::Left { u32::MAX } else { event.incarnation };
         match kind {
@@ -81,6 +83,7 @@ impl Announcements {
                 if let Some(ended) = last_ended {
                     entry.set(Ended { dead: false, ..ended });
                 }
+
                 let same = last_ended.is_some_and(|ended| ended.life == life);
                 self.within_generation += u64::from(same && kind == EventKind::Recovered);
                 if last_ended.is_some_and(|it| (life, incarnation) <= (it.life, it.incarnation)) {
@@ -94,6 +97,7 @@ impl Announcements {
                         )
                     });
                 }
+
                 let process = truth.only_process(life.instance);
                 let ended = process.and_then(|process| truth.process(process)?.ended);
                 if let Some((ended, _)) = ended

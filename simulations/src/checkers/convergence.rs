@@ -64,6 +64,7 @@ impl Group {
                 }
             }
         }
+
         missing.extend(required.map(|(member, _)| *member));
         let first = missing.first()?;
         let count = missing.len();
@@ -146,11 +147,13 @@ impl Convergence {
         if let Some(took) = took {
             metrics.insert("converged_s".to_owned(), took.as_secs_f64());
         }
+
         let limit = self.limit?;
         let name = "convergence";
         if let Some(failed) = self.before_calm.as_ref().filter(|check| !check.pass) {
             return Some(failed.clone());
         }
+
         Some(match took {
             Some(took) if took <= limit => {
                 let scope = if truth.is_partitioned() { "within each side, " } else { "" };

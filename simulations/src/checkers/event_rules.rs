@@ -54,6 +54,7 @@ impl EventRules {
         let mut wrong = Violations::default();
         let (mut uncounted, mut uncounted_nodes) = (0, BTreeSet::new());
         let mut started = BTreeSet::new();
+
         for (number, observer) in truth.processes().iter().enumerate() {
             let first = observer.node < self.nodes && started.insert(observer.node);
             let runs_throughout = first && observer.ended.is_none();
@@ -64,6 +65,7 @@ impl EventRules {
                     others.map(|subject| Some(*subject)).collect()
                 }
             };
+
             for subject in about {
                 let count = counts.get(&(number, subject)).copied().unwrap_or(0);
                 if !runs_throughout && !self.counts_all {
@@ -82,6 +84,7 @@ impl EventRules {
                 }
             }
         }
+
         let name = match rule.kind {
             EventName::Kind(kind) => format!("event_{kind:?}").to_lowercase(),
             EventName::Name(name) => format!("event_{name}"),
@@ -93,6 +96,7 @@ impl EventRules {
                 _ => "\n`at_least` applies only to nodes that run from the start to the end",
             };
         }
+
         if uncounted > 0 {
             check.detail += format!(
                 "\nnot counted: {uncounted} on {} of the nodes that join later, restart or end; \

@@ -73,6 +73,7 @@ impl FaultTraffic {
     pub(crate) fn new(scenario: &Scenario, config: &Config) -> FaultTraffic {
         let (end, window) =
             (scenario.calm_from.unwrap_or(scenario.duration), config.period * PERIODS);
+
         let faults = scenario
             .faults
             .iter()
@@ -88,16 +89,19 @@ impl FaultTraffic {
             .filter(|fault| fault.kind.is_firewall() || fault.kind.is_directed())
             .filter(|fault| !fault.is_topology());
         spans.extend(extra.map(|fault| fault.at..fault.until.unwrap_or(end)));
+
         // The end of the run is calm if the faults are long over. Otherwise the time before them is.
         let first = spans.iter().map(|span| span.start).min().unwrap_or(end);
         let over = spans.iter().all(|span| span.end + window * 2 <= end);
         let calm_until = if over { end } else { first };
+
         let is_long = |span: &Range<Duration>| span.start + window <= span.end;
         match spans.iter().any(is_long) {
             true => spans.retain(is_long),
             false => spans.iter_mut().for_each(|span| span.end = span.start + window),
         }
         spans.sort_by_key(|span| span.start);
+
         let calm = (!spans.is_empty()).then(|| calm_until.saturating_sub(window)..calm_until);
         FaultTraffic {
             cluster: config.cluster,

@@ -62,6 +62,7 @@ impl Idle {
         let last = (end.as_millis() / 1_000).saturating_sub(WINDOW_SECS);
         let before = self.first_fault.saturating_sub(2 * WINDOW_SECS);
         let before = self.rate(before, self.first_fault);
+
         // The traffic is measured in the window that follows the limit.
         let limit = self.within.saturating_add(Duration::from_secs(WINDOW_SECS));
         let early = ended_early(Time::from_millis(calm * 1_000), limit, end);
@@ -71,6 +72,7 @@ impl Idle {
             let detail = format!("no idle window of 5s before the faults, or none after; {wanted}");
             return Finding::new(name, false, detail);
         }
+
         let bound = before * TOLERANCE;
         let rate = |from: u64| self.rate(from, from + WINDOW_SECS);
         let noisy = (calm..=last).rev().find(|from| rate(*from) > bound);
@@ -81,6 +83,7 @@ impl Idle {
         if noisy == Some(last) {
             return Finding::new(name, false, format!("not back: {rates}; {wanted}"));
         }
+
         // All the extra traffic of a window may lie in its first second.
         let took = Duration::from_secs(noisy.map_or(0, |from| from + 1 - calm));
         metrics.insert("idle_s".to_owned(), took.as_secs_f64());

@@ -70,10 +70,12 @@ impl Keys {
         let reader = reader(&mut self.readers, process);
         let last_change = std::mem::replace(&mut reader.last_change, store.last_change());
         let changed = store.held_since(last_change).filter(|held| held.revision > 0);
+
         for held in changed {
             let Held { item, revision, sum } = held;
             let seen = reader.seen.entry(item).or_default();
             let before = std::mem::replace(seen, revision);
+
             if item == Item::Keys(store.owner()) {
                 if before != revision {
                     self.revisions += revision.saturating_sub(before);
@@ -151,6 +153,7 @@ impl Keys {
     pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Finding> {
         let is_settled = self.calm.is_some_and(|calm| end.since(calm) >= SETTLED);
         let difference = self.difference.as_ref().filter(|_| is_settled);
+
         let mut insert = |name: &str, value: f64| metrics.insert(format!("keys_{name}"), value);
         let count: u64 = self.delays.values().sum();
         for (name, share) in [("p50", 0.5), ("p99", 0.99), ("p999", 0.999)] {
@@ -166,6 +169,7 @@ impl Keys {
         insert("revisions_written", self.revisions as f64);
         insert("changes_sent", self.copies as f64);
         insert("bytes_sent", self.bytes as f64);
+
         let is_unused = self.past.0.is_empty();
         let unless_unused = |check: Finding| check.skipped_if(is_unused, "nothing was written");
         vec![

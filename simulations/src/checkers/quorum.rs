@@ -189,6 +189,7 @@ impl Quorums {
         };
         let healthy: Vec<VoterSample> = samples.iter().filter(healthy).copied().collect();
         let faults = healthy.len() < samples.len();
+
         for sample in &healthy {
             let reaches = |other: &&VoterSample| {
                 let sound = self.links.sound(now, self.window, sample.node, other.node);
@@ -199,6 +200,7 @@ impl Quorums {
             if votes * 2 <= self.size {
                 continue;
             }
+
             self.due += 1;
             self.due_despite_faults += u64::from(faults || reached.len() < healthy.len());
             if !sample.majority {

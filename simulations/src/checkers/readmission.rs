@@ -95,11 +95,13 @@ impl Readmission {
     ) {
         self.follow_outage(now, survivors, path);
         self.count_changes(survivors);
+
         let Some(outage) = &self.outage else { return };
         let Some(ended) = outage.ended.filter(|_| !(outage.is_lossy && outage.has_backed_off))
         else {
             return;
         };
+
         let has_passed = |times| now.since(ended.max(disturbed)) >= self.detection_time * times;
         let returned = survivors.iter().filter(|it| outage.affected.contains(&it.process));
         for member in returned.filter(|_| has_passed(ALIVE_AFTER)) {
@@ -113,6 +115,7 @@ impl Readmission {
             let is_observer = |it: &&Survivor| {
                 it.process != member.process && outage.members.contains(&it.process)
             };
+
             for observer in survivors.iter().filter(is_observer) {
                 // A process and its clone have one instance id, so their record names neither.
                 let id = truth.process(member.process).map(|it| it.member);
@@ -129,6 +132,7 @@ impl Readmission {
                         " as {state}; it is back since {ended}"
                     )
                 };
+
                 self.alive.1 += 1;
                 if !shown.is_some_and(|it| it.is_alive) {
                     self.alive.0.add(|| example("alive"));
@@ -141,6 +145,7 @@ impl Readmission {
                 }
             }
         }
+
         if has_passed(SERVING_AFTER) {
             self.outage = None;
         }
@@ -163,9 +168,11 @@ impl Readmission {
                 is_lossy |= udp == LinkState::Poor || udp != tcp;
             }
         }
+
         // A member with most of its links cut, but not all, loses most of its datagrams.
         let links = survivors.len().saturating_sub(1);
         is_lossy |= (links / 2 + 1..links).contains(&faults.len());
+
         let running: BTreeSet<usize> = survivors.iter().map(|it| it.process).collect();
         if !faults.is_empty() {
             let is_over = |at: Time| now.since(at) >= self.detection_time * ALIVE_AFTER;
@@ -182,6 +189,7 @@ impl Readmission {
             outage.is_lossy |= outage.ended.take().is_some() || is_lossy;
             outage.affected.retain(|process| faults.iter().all(|fault| fault.contains(process)));
         }
+
         let Some(outage) = &mut self.outage else { return };
         outage.ended = outage.ended.or(Some(now)).filter(|_| faults.is_empty());
         // A process that was displaced meanwhile is excepted.

@@ -52,6 +52,7 @@ impl Reconnection {
                 passes[1] &= udp.min(tcp) == LinkState::Sound;
             }
         }
+
         let mut is_due = false;
         for (way, times) in [BY_DATAGRAMS, BY_STREAMS].into_iter().enumerate() {
             self.connected[way] = self.connected[way].or(Some(now)).filter(|_| passes[way]);
@@ -61,6 +62,7 @@ impl Reconnection {
         if !is_due {
             return;
         }
+
         self.applied += 1;
         let groups = groups(survivors);
         for (node, group) in &groups {

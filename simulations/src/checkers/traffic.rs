@@ -122,19 +122,23 @@ impl TrafficBounds {
                 (one, if is_call { MAX_REPLY_BYTES } else { MAX_FRAME_BYTES + PREFIX_BYTES })
             }
         };
+
         if bytes > bound {
             self.oversized.add(|| {
                 text!("{at}: ", NodeId(node), " sent a {what:?} of {bytes} B, over {bound} B")
             });
         }
+
         if at >= self.calm_from {
             self.calm_bytes += bytes as u64;
         }
+
         if self.senders.len() <= node {
             self.senders.resize(node + 1, Sender::default());
         }
         let sender = &mut self.senders[node];
         sender.packets = sender.packets.and(one);
+
         let window = at.as_micros() / WINDOW_MICROS;
         if sender.window != window {
             (sender.window, sender.in_window) = (window, 0);
@@ -170,6 +174,7 @@ impl TrafficBounds {
         let (busiest, peak) = busiest.map_or((0, 0), |(node, sender)| (node, sender.peak));
         let peak_rate = peak as f64 / window;
         let calm_rate = self.calm_bytes as f64 / nodes / window;
+
         let all = self.all();
         let bytes = (all.datagram_bytes + all.frame_bytes) as f64;
         for (name, value) in [
@@ -185,6 +190,7 @@ impl TrafficBounds {
         ] {
             metrics.insert(name.to_owned(), value);
         }
+
         let fine = format!("largest datagram {} B", self.largest_datagram);
         let mut checks = vec![self.oversized.check("message_size", &fine)];
         checks.extend(

@@ -24,6 +24,7 @@ impl Versions {
         let terminal = matches!(event.kind, EventKind::Failed | EventKind::Left)
             || (event.kind == EventKind::Updated && !event.by_member && event.incarnation == 0);
         let reported = (life, if terminal { u32::MAX } else { event.incarnation });
+
         let mut entry = self.largest.of(event.process, subject);
         if event.kind == EventKind::Displaced {
             // The process gives up its own claim, which may have been the larger one.
@@ -37,6 +38,7 @@ impl Versions {
             // A displaced process that starts over shows its own claim again, which is below that of the winner.
             entry.set((life, event.incarnation));
         }
+
         let largest = entry.get().unwrap_or((life, event.incarnation));
         if reported < largest {
             let ObservedEvent { at, observer, .. } = *event;

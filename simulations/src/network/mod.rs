@@ -165,6 +165,7 @@ impl Network {
         let (mut loss, mut corrupt) = (SharedDraw::new(draws.loss), SharedDraw::new(draws.corrupt));
         let mut duplicate = SharedDraw::new(draws.duplicate);
         let packet = bytes + PACKET_HEADER_BYTES;
+
         for (key, rule) in self.rules.iter_mut().filter(|(_, rule)| rule.scope.covers(from, to)) {
             let link = rule.scope.link(from, to);
             let own = match &mut rule.effect {
@@ -194,6 +195,7 @@ impl Network {
                 *self.affected.entry(key.0).or_default() += 1;
             }
         }
+
         loss.add(self.loss);
         if loss.takes_effect() {
             fate = fate.and(Fate::Drop(DropReason::Loss));
@@ -217,6 +219,7 @@ impl Network {
         let draws = self.draw();
         let mut fate = self.partition_fate(from, to);
         let mut loss = SharedDraw::new(draws.loss);
+
         for (key, rule) in self.rules.iter().filter(|(_, rule)| rule.scope.covers(from, to)) {
             let own = match (&rule.effect, kind) {
                 // A corrupt segment fails its checksum, so it counts as lost. Bursts count with
@@ -236,6 +239,7 @@ impl Network {
                 *self.affected.entry(key.0).or_default() += 1;
             }
         }
+
         loss.add(self.loss);
         let rate = 1.0 - loss.none_so_far;
         let mut waited = Duration::ZERO;

@@ -30,6 +30,7 @@ impl Network {
         if self.sides.as_ref().is_some_and(|sides| sides.separate(a, b)) {
             return Path { udp: Cut, tcp: Cut };
         }
+
         let best = if self.bottlenecks.is_overloaded_between(a, b) { Poor } else { Sound };
         let (mut udp, mut tcp) = (best, best);
         let (mut added, mut held_back) = (Duration::ZERO, Duration::ZERO);
@@ -39,6 +40,7 @@ impl Network {
                 loss += rate;
                 if loss <= tolerance.loss { (Sound, Sound) } else { (Poor, Poor) }
             };
+
             for rule in self.rules.values().filter(|rule| rule.scope.covers(from, to)) {
                 let (for_udp, for_tcp) = match rule.effect {
                     Effect::Cut => (Cut, Cut),
@@ -65,11 +67,13 @@ impl Network {
                 };
                 (udp, tcp) = (udp.max(for_udp), tcp.max(for_tcp));
             }
+
             udp = udp.max(self.datagrams_past_firewall(to));
             if self.firewalls.rejecting(to, Protocol::Tcp, false).is_some() {
                 tcp = Cut;
             }
         }
+
         let in_time = |added: Duration| if added <= tolerance.round_trip { Sound } else { Poor };
         Path { udp: udp.max(in_time(added + held_back)), tcp: tcp.max(in_time(added)) }
     }

@@ -173,6 +173,7 @@ impl EntryKind {
 impl fmt::Display for EntryKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let whom = |node: &Option<String>| node.clone().unwrap_or("an unused address".to_owned());
+
         match self {
             EntryKind::Sent { to, bytes, fate, after_s, message } => {
                 write!(f, "-> {:<6} {message}, {bytes} B", whom(to))?;

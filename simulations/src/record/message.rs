@@ -80,6 +80,7 @@ impl Decoded {
                 Ok(frame) => frame,
                 Err(error) => return Decoded::unreadable(&error.to_string()),
             };
+
         let mut builder = MessageBuilder::from(heartbeat);
         let mut updates = Vec::new();
         match frame {
@@ -105,6 +106,7 @@ impl Decoded {
             Frame::Ping { nonce, .. } => builder.ping(nonce, true),
             Frame::Ack { nonce, not_me } => builder.ack(nonce, None, not_me),
         }
+
         if !datagrams.is_empty() {
             let mut carried = Vec::new();
             for datagram in datagrams.iter().map(|it| Decoded::datagram(it, cluster, names)) {

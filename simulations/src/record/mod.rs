@@ -166,11 +166,13 @@ impl Recorder {
         let Some(recording) = self.0.as_mut() else { return };
         recording.meter.iter_mut().for_each(|meter| meter.sent(at, node, bytes.len()));
         recording.count_copies(bytes, Decoded::datagram);
+
         if let (Some(updates), Some(to), Fate::Pass | Fate::Deliver(_)) =
             (&mut recording.updates, to, fate)
         {
             updates.sent(at, node, to, bytes);
         }
+
         recording.message(at, (node, to), bytes, Decoded::datagram, |names, message| {
             EntryKind::Sent {
                 to: to.map(|to| names.node(to)),
@@ -396,6 +398,7 @@ impl Recording {
         let Some(log) = self.log.as_mut().filter(|log| log.from <= at && at <= log.to) else {
             return;
         };
+
         let names = &self.names;
         let is_viewer = |node: usize| log.node.as_ref().is_some_and(|l| *l == names.node(node));
         let is_member = |node: usize| {
@@ -411,6 +414,7 @@ impl Recording {
                 everybody || nodes.is_empty() || nodes.iter().any(touches)
             }
         };
+
         if selected {
             let node = node.map(|node| names.node(node));
             log.entries.push(Entry { at_s: at.as_secs_f64(), node, what: what(names) });

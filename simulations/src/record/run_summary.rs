@@ -121,6 +121,7 @@ pub(crate) fn changes<'a>(
                 known_after_s,
             });
         };
+
         if number >= acquainted {
             add(MembershipChangeKind::Join, process.started);
         }
@@ -130,6 +131,7 @@ pub(crate) fn changes<'a>(
             None => {}
         }
     }
+
     changes.retain(|change| change.observers > 0);
     changes.sort_by(|a, b| a.at_s.total_cmp(&b.at_s));
     changes
@@ -155,6 +157,7 @@ impl<'a> Knowledge<'a> {
         for (number, process) in truth.processes().iter().enumerate() {
             lives.entry(process.member).or_default().push(number);
         }
+
         let mut knowledge =
             Knowledge { truth, known_at: BTreeMap::new(), failed_early: BTreeSet::new() };
         for event in events {
@@ -217,6 +220,7 @@ pub(crate) fn statuses<'a>(
         .collect();
     ends.sort_unstable();
     let mut ends = ends.into_iter().peekable();
+
     let mut table = StatusTable::default();
     for observer in (0..acquainted).filter(watching) {
         for subject in (0..acquainted).filter(|subject| *subject != observer) {
@@ -226,6 +230,7 @@ pub(crate) fn statuses<'a>(
             });
         }
     }
+
     for event in events {
         while let Some((at, observer)) = ends.next_if(|(at, _)| *at < event.at) {
             table.remove_observer(at, observer);

@@ -163,6 +163,7 @@ impl UpdateSpread {
         let life = event.life?;
         let number = truth.number(life.instance)?;
         let subject = *truth.process(number)?;
+
         let (kind, at) = match (event.kind, subject.ended) {
             (EventKind::Joined | EventKind::Restarted, _) if number + 1 >= self.initial_nodes => {
                 (Kind::Join, subject.started)
@@ -172,6 +173,7 @@ impl UpdateSpread {
             (EventKind::Failed, None) => (Kind::Silence, event.at),
             _ => return None,
         };
+
         // Only a silence can happen to one process again.
         let key = (number, if kind == Kind::Silence { life.generation } else { 0 });
         let of_kind = self.followed.get(&kind);
@@ -182,6 +184,7 @@ impl UpdateSpread {
         if !is_news || !is_in_audience(truth.process(event.process)?, &subject, at) {
             return None;
         }
+
         let tells = |Update { claim, .. }: &Update| {
             let is_live = matches!(claim.status(), Status::Alive | Status::Suspect);
             claim.life().instance == life.instance && is_live == (kind == Kind::Join)
@@ -191,6 +194,7 @@ impl UpdateSpread {
             content.updates.iter().any(tells)
                 || (kind == Kind::Join && content.sender == subject.member)
         });
+
         let new = || Followed::new(subject, at, None);
         let followed = self.followed.entry(kind).or_default().entry(key).or_insert_with(new);
         followed.arrived(event, from, route);

@@ -66,21 +66,25 @@ impl Scenario {
     pub(super) fn validate(&self) -> Result<(), Wrong> {
         let root = |field| vec![PathStep::Key(field)];
         within(root("nodes"), self.nodes, 1, MOST_NODES)?;
+
         let start = |field| vec![PathStep::Key("start"), PathStep::Key(field)];
         within(start("seeds"), self.start.seeds, 1, self.nodes)?;
         if self.start.known && !self.start.interval.is_zero() {
             let problem = "excludes `known`, with which all start at once; leave one out";
             return Err(Wrong { path: start("interval"), problem: problem.to_owned() });
         }
+
         let network = |field| vec![PathStep::Key("network"), PathStep::Key(field)];
         within(network("loss"), self.network.loss, 0.0, 1.0)?;
         let latency = self.network.latency.check();
         latency.map_err(|problem| Wrong { path: network("latency"), problem })?;
+
         let engine = |field| vec![PathStep::Key("engine"), PathStep::Key(field)];
         if !self.engine.voters.is_empty() && self.engine.expected_size.is_some() {
             let problem = "excludes `voters`; a majority is of the one or the other; leave one out";
             return Err(Wrong { path: engine("expected_size"), problem: problem.to_owned() });
         }
+
         let mut voters = 0_usize;
         for label in &self.engine.voters {
             let problem = |problem| Wrong { path: engine("voters"), problem };
@@ -93,12 +97,14 @@ impl Scenario {
                 return Err(problem(format!("has more than {VOTERS_MAX} voters; name fewer")));
             }
         }
+
         if let Err(error) = self.engine.config().check() {
             let field = error.field.trim_start_matches("limits.");
             let path = vec![PathStep::Key("engine"), PathStep::Key(field)];
             let problem = format!("{} is out of range; use {}", error.value, error.range);
             return Err(Wrong { path, problem });
         }
+
         for (i, fault) in self.faults.iter().enumerate() {
             self.validate_fault(i, fault)?;
         }
@@ -214,6 +220,7 @@ fn validate_values(fault: &Fault, path: &impl Fn(&'static str) -> FieldPath) -> 
 fn validate_process(fault: &Fault, path: &impl Fn(&'static str) -> FieldPath) -> Result<(), Wrong> {
     let wrong =
         |field, problem: &str| Err(Wrong { path: path(field), problem: problem.to_owned() });
+
     match fault {
         Fault::Namesake { nodes, .. } if nodes.is_empty() => {
             wrong("nodes", "affects no node; name nodes")
@@ -261,6 +268,7 @@ fn validate_process(fault: &Fault, path: &impl Fn(&'static str) -> FieldPath) ->
 fn validate_link(fault: &Fault, path: &impl Fn(&'static str) -> FieldPath) -> Result<(), Wrong> {
     let wrong =
         |field, problem: &str| Err(Wrong { path: path(field), problem: problem.to_owned() });
+
     match fault {
         Fault::Cut { from: None, to: None, .. } => {
             wrong("from", "cuts off all nodes; name senders or receivers")
@@ -299,6 +307,7 @@ fn validate_operator(
 ) -> Result<(), Wrong> {
     let wrong =
         |field, problem: &str| Err(Wrong { path: path(field), problem: problem.to_owned() });
+
     match fault {
         Fault::Update(update) => {
             if update.tags.is_empty() && update.serving.is_none() {

@@ -13,11 +13,13 @@ impl Scenario {
             let problem = format!("is after the end; make it at most {}", show(self.duration));
             return Err(Wrong { path: vec![PathStep::Key("calm_from")], problem });
         }
+
         let expect = &self.expect;
         for (i, rule) in expect.events.iter().enumerate() {
             within(at("events", i, "share"), rule.share, 0.0, 1.0)?;
             self.validate_members(rule.about.iter().flatten(), "events", i)?;
         }
+
         for (i, rule) in expect.statuses.iter().enumerate() {
             within(at("statuses", i, "share"), rule.share, 0.0, 1.0)?;
             self.validate_members(rule.about.iter(), "statuses", i)?;
@@ -31,10 +33,12 @@ impl Scenario {
                 return Err(Wrong { path: at("statuses", i, "at"), problem });
             }
         }
+
         for (i, rule) in expect.metrics.iter().enumerate() {
             validate_metric(rule)
                 .map_err(|problem| Wrong { path: at("metrics", i, "name"), problem })?;
         }
+
         if self.regression.as_ref().is_some_and(|regression| regression.seeds.is_empty()) {
             let path = vec![PathStep::Key("regression"), PathStep::Key("seeds")];
             let problem = "is empty; name the seeds that found the bug".to_owned();

@@ -14,6 +14,7 @@ impl Scenario {
             |field, problem| Wrong { path: path(field), problem },
             fault.kind.as_str().trim_start_matches("link_"),
         );
+
         self.validate_times(fault.at, fault.until, &path)?;
         for (field, labels) in [
             ("nodes", Some(&fault.nodes)),
@@ -24,6 +25,7 @@ impl Scenario {
                 self.validate_label(label).map_err(|problem| wrong(field, problem))?;
             }
         }
+
         if let Some((field, ..)) = fields(fault).find(|(_, is_set, applies)| *is_set && !applies) {
             let taken = Vec::from_iter(
                 fields(fault).filter_map(|(name, _, applies)| applies.then_some(name)),
@@ -35,6 +37,7 @@ impl Scenario {
                 format!("does not apply to `{kind}`{form}; leave it out, or use one of `{taken}`"),
             ));
         }
+
         let missing = |what| wrong("kind", format!("`{kind}` needs {what}"));
         match fault.kind {
             ExtraFaultKind::Bandwidth => {

@@ -233,6 +233,7 @@ impl EngineSettings {
         if let Some(period) = self.period {
             config = config.with_period(period);
         }
+
         set(&mut config.period_max, self.period_max);
         set(&mut config.detection_time, self.detection_time);
         set(&mut config.detector, self.detector);
@@ -252,6 +253,7 @@ impl EngineSettings {
         if self.spreads_as_memberlist == Some(true) {
             config.memberlist_retransmit = Some(self.retransmit.unwrap_or(4));
         }
+
         set(&mut config.electorate, self.expected_size.map(Electorate::ExpectedSize));
         if !self.voters.is_empty() {
             let names = self.voters.iter().flat_map(|label| names_of(label));

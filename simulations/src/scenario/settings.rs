@@ -109,6 +109,7 @@ fn set(table: &mut Table, steps: &[Step], value: Value) -> Result<(), String> {
         table.insert(first.clone(), value);
         return Ok(());
     }
+
     let mut at = table.entry(first.clone()).or_insert_with(|| Value::Table(Table::new()));
     for (i, step) in rest.iter().enumerate() {
         let last = i + 1 == rest.len();

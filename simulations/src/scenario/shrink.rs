@@ -228,6 +228,7 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
                     })
                 });
             }
+
             for key in ["nodes", "from", "to"] {
                 while let Some(labels) = self.labels(fault, key).filter(|labels| labels.len() > 1) {
                     let (left, right) = labels.split_at(labels.len() / 2);

@@ -222,6 +222,7 @@ impl Seats {
     fn receive_as_voter(&mut self, world: &mut World, now: Time, message: SeatMessage) {
         let SeatMessage { to, from, content } = message;
         let Some(voter) = self.voters.get_mut(to) else { return };
+
         match content {
             SeatContent::Answer { .. } => {}
             SeatContent::Claim(ask) if voter.leads.is_some() => {

@@ -152,9 +152,11 @@ impl Node {
         let will = Will::new(self.name.id(), u128::from(drawn).to_le_bytes());
         let instance = if with_will { will.instance() } else { Instance::from_u64(drawn) };
         let instance = instance.ok_or("it drew no instance; use another seed")?;
+
         let generation = self.unix_ms(now);
         let (life, will) = self.resumes.take().unwrap_or((Life { generation, instance }, will));
         self.life = Some((life, will));
+
         let own = Identity {
             name: self.name.clone(),
             address: self.address,
@@ -164,6 +166,7 @@ impl Node {
             serving: Serving::Serving,
             keys: KeyIds::PLAIN,
         };
+
         let seed = derive(seed, "engine", number);
         let engine = Engine::with_settings(Arc::clone(&self.config), settings, own, seed, now);
         let mut engine = engine.map_err(|error| error.to_string())?;

@@ -59,6 +59,7 @@ impl Stores {
         let now = world.now;
         let Some(running) = world.nodes[node].running.as_mut() else { return false };
         let Some(store) = running.store.as_mut() else { return false };
+
         let local = running.clock.local(now);
         store.set_own_instance(running.engine.table().own_life().instance);
         while let Some(input) = running.engine.poll_store() {
@@ -69,6 +70,7 @@ impl Stores {
         store.tick(local);
         world.checkers.keys.observe(now, running.process, store);
         running.engine.set_store_hash(store.sum());
+
         let mut requests = Vec::new();
         let mut sent = false;
         while let Some(output) = store.poll_output() {
@@ -149,6 +151,7 @@ pub(crate) fn receive_call(world: &mut World, call: Call) -> bool {
     if let Some(running) = &running {
         world.checkers.keys.received(running.process, content.len());
     }
+
     match content {
         CallContent::Request(request) => {
             let store = running.and_then(|running| running.store.as_mut());
@@ -194,6 +197,7 @@ pub(crate) fn write_keys(
     let value = Some(Bytes::from(value)).filter(|_| !write.delete);
     let (keys, first) = (write.keys as u64, (number - 1) * write.batch as u64);
     let map = MapName { name: "shared".into(), lifetime_s: 0 };
+
     let mut written = Ok(());
     for key in (first..first + write.batch as u64).map(|key| format!("{:0>24}", key % keys)) {
         match &value {
@@ -206,6 +210,7 @@ pub(crate) fn write_keys(
             None => drop(batch.delete(key)),
         }
     }
+
     let written = written.and(store.write(now, batch).map(drop));
     Some(written.map_err(|error| text!(NodeId(node), " cannot write: {error}")))
 }

@@ -217,6 +217,7 @@ impl Streams {
             let Some(end) = self.end(stream, side) else { return };
             let (Some(id), node) = (end.id, end.node) else { return };
             let Some(running) = world.nodes[node].running.as_mut() else { return };
+
             end.receiving = false;
             let seen_from = record::Endpoint { stream, node, peer };
             let local = running.clock.local(now);
@@ -298,12 +299,14 @@ impl Streams {
         let Some(open) = self.open.get_mut(&stream) else { return };
         let (from, to) = (open.ends[side].node, open.ends[1 - side].node);
         let end = &mut open.ends[side];
+
         if to == NOWHERE {
             end.outbox.clear();
         }
         if end.retry_armed {
             return;
         }
+
         while let Some(segment) = end.outbox.pop_front() {
             let kind = segment.kind();
             let is_inbound = side == OPENER && !world.nodes[to].silent;
@@ -314,6 +317,7 @@ impl Streams {
                 self.cut_stream(world, stream);
                 return;
             }
+
             let bytes = if let Segment::Frame(frame) = &segment { frame.len() } else { 0 };
             let fate = world.network.segment_fate(from, to, kind, FIRST_RETRY).and_then(|| {
                 world.network.bottlenecks.segment_fate(world.now, (from, to), bytes, self.deadline)
@@ -331,6 +335,7 @@ impl Streams {
                 Fate::Deliver(delivery) => delivery.after,
                 Fate::Pass => Duration::ZERO,
             };
+
             end.retry_after = FIRST_RETRY;
             end.last_arrival = end.last_arrival.max(world.now + delay);
             let arrival = StreamAction::Arrive { stream, side: 1 - side, segment };

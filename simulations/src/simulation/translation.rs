@@ -114,6 +114,7 @@ impl Translations {
         if self.active.is_empty() {
             return to;
         }
+
         if to == BALANCER {
             return self.balance(now, nodes, from, by).map_or(to, |node| nodes[node].address);
         }
@@ -122,6 +123,7 @@ impl Translations {
             let [high, low] = to.port().to_be_bytes();
             return SocketAddr::from(([FIRST_NETWORK, 0, high, low], PORT));
         }
+
         let first = SocketAddr::new(in_network(to, FIRST_NETWORK).ip(), PORT);
         let Some(number) = addresses.number(first) else { return to };
         let kind = if to == Source::SecondAddress.address(first) {

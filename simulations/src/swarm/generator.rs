@@ -66,13 +66,16 @@ impl Generator {
             (self.below(self.earlier.len()), DELAYS_MS[self.below(DELAYS_MS.len())]);
         let earlier = self.earlier.get(earlier).filter(|_| related).cloned();
         let (at, near) = earlier.map_or((anywhere, Vec::new()), |(at, near)| (at + delay, near));
+
         let at = if at < end - 100 { at } else { anywhere.min(end - 100) };
         let until = at + 50 + self.below(end - at - 50);
         let between = at + self.below(until - at);
+
         let (few, many) =
             (self.pick_nodes(self.nodes / 3, &near), self.pick_nodes(self.nodes, &near));
         self.earlier.extend([(at, few.clone()), (until, few.clone())]);
         let count = 1 + self.below(1 + self.nodes / 2);
+
         let ms = |time: usize| format!("'{time}ms'");
         let placeholders = [
             ("$links", "nodes = $few<|, direction = '<in|out>'>".to_owned()),
@@ -85,6 +88,7 @@ impl Generator {
             ("$one", format!("n{}", few[0])),
             ("$count", count.to_string()),
         ];
+
         let filled = placeholders
             .iter()
             .fold(text.to_owned(), |text, (placeholder, value)| text.replace(placeholder, value));

@@ -75,12 +75,14 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let most = generator.one_of(&[(3, 5), (1, 12)]);
     let count = 1 + generator.below(most);
     let mut faults = draw_faults(&mut generator, FAULTS, count);
+
     let mut extra_generator = generator.fork(seed);
     let count = extra_generator.one_of(&[(3, 0), (2, 1), (1, 2)]);
     let extra_faults = draw_faults(&mut extra_generator, EXTRA_FAULTS, count);
     let has_liveness = liveness::is_drawn_by(seed);
     faults.extend(draw_faults(&mut extra_generator, LASTING_FAULTS, usize::from(has_liveness)));
     faults.extend(draw_faults(&mut extra_generator, REPLACEMENTS, usize::from(seed % 12 == 5)));
+
     // A short detection time multiplies the work of a run, as the number of nodes does.
     let short_times = if nodes > SMALL_MAX { "5s|4s" } else { "1s|2s" };
     let text = format!(
@@ -95,6 +97,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let mut scenario = Scenario::from_toml(&generator.alternatives(&text))?;
     shorten_reloads(&mut scenario);
     let may_lack_seeds = restore_seeds(&mut scenario);
+
     if has_liveness {
         liveness::add(&mut scenario, &mut extra_generator);
     }
@@ -110,6 +113,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
             _ => outages::heal_one_protocol(&mut scenario, &mut extra_generator),
         }
     }
+
     let detector = generator.below(10);
     // Only `observers` gives these guarantees.
     let needs_observers = has_liveness || tests_rejoining;
@@ -118,6 +122,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     if !bandwidth::is_drawn_by(seed) {
         settings::vary(&mut scenario, seed);
     }
+
     scenario.no_alarms = scenario.network.loss == 0.0;
     scenario.completeness = scenario.promises_completeness();
     let electorate = generator.below(5);
@@ -125,6 +130,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     if !may_lack_seeds {
         choose_electorate(&mut scenario, electorate);
     }
+
     if bandwidth::is_drawn_by(seed) {
         bandwidth::add(&mut scenario, &mut extra_generator);
     }
@@ -132,6 +138,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         cuts::add(&mut scenario, &mut extra_generator);
     }
     bound_traffic(&mut scenario);
+
     // Keys and leaders need a network that heals soon.
     if !has_liveness && seed % 12 != 2 {
         add_writes(&mut scenario, &mut generator);
@@ -142,6 +149,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         liveness::heal(&mut scenario);
     }
     calm::add(&mut scenario, &mut generator);
+
     // A limited link has the rate and the queue for the default mode without encryption.
     if nodes <= SMALL_MAX && !bandwidth::is_drawn_by(seed) {
         scenario.gossip = generator.one_of(&[(2, GossipMode::Changes), (1, GossipMode::Tables)]);

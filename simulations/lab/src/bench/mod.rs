@@ -206,6 +206,7 @@ fn show(measured: &[Measured]) -> String {
         "ns per line",
         "peak MiB",
     ];
+
     let row = |m: &Measured| {
         vec![
             m.name.clone(),
@@ -222,6 +223,7 @@ fn show(measured: &[Measured]) -> String {
             m.peak_memory_mib.map_or("-".to_owned(), |mib| format!("{mib:.0}")),
         ]
     };
+
     table::aligned(titles.map(str::to_owned).to_vec(), measured.iter().map(row))
 }
 

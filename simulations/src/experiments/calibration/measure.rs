@@ -46,6 +46,7 @@ impl Trial {
         let members = faulty.iter().map(|node| (simulation.world().nodes[*node].name.id(), *node));
         let faulty_members: BTreeMap<MemberId, usize> = members.collect();
         let healthy = simulation.len() - faulty.len();
+
         let mut accused = BTreeSet::new();
         let mut noticed: BTreeMap<usize, Noticed> = BTreeMap::new();
         let mut trial = Trial { virtual_s: simulation.now().as_secs_f64(), ..Trial::default() };
@@ -73,6 +74,7 @@ impl Trial {
                 _ => {}
             }
         }
+
         trial.healthy_failed = accused.len() as u64;
         let after = |moment: Option<Time>| moment.map(|moment| moment.since(at).as_secs_f64());
         let all = || noticed.values();

@@ -204,6 +204,7 @@ pub fn scenario(experiment: Experiment, cell: Cell, tuning: Tuning, model: Model
             ..model.freeze(at, until, Targets::random(concurrent))
         })
     };
+
     let (fault, longest) = match experiment {
         Experiment::Threshold => (freeze(at + lasts, None), LASTS),
         Experiment::Interval => (freeze(at + LASTS, Some(lasts)), LASTS + lasts + open),
@@ -212,6 +213,7 @@ pub fn scenario(experiment: Experiment, cell: Cell, tuning: Tuning, model: Model
             (Fault::Crash { at, nodes, random, silent: true }, LASTS / 4)
         }
     };
+
     let engine = EngineSettings {
         detector: Some(tuning.detector),
         detection_time: tuning.detection_time,

@@ -98,11 +98,13 @@ impl DetectionCounter {
         let process = event.life.and_then(|life| truth.instance(life.instance));
         let Some(subject) = process.filter(|_| at >= self.begins) else { return };
         let (node, dead) = (subject.node, subject.ended.is_some());
+
         let failed = match kind {
             EventKind::Failed => true,
             EventKind::Recovered | EventKind::Joined | EventKind::Restarted => false,
             _ => return,
         };
+
         let watches = self.roles.watches(observer, faulted);
         if dead || self.roles.is_faulty(node, faulted) {
             if failed {
@@ -141,12 +143,14 @@ impl DetectionCounter {
         let faulty = self.roles.faulty_count(faulted);
         let after = |moment: Time| moment.since(self.begins).as_secs_f64();
         let victims = || self.victims.values();
+
         sample.false_positives = self.false_positives;
         sample.false_positives_at_healthy = self.at_healthy;
         sample.healthy_failed = self.healthy_failed.len() as u64;
         sample.victims = faulty;
         sample.first_s = victims().filter_map(|victim| victim.first).map(after).collect();
         sample.full_s = victims().filter_map(|victim| victim.full).map(after).collect();
+
         let each = faulty.max(1) as f64;
         if matches!(kind, Incident::GrayIn(_) | Incident::GrayOut(_)) {
             let soon = sample.full_s.iter().filter(|seconds| **seconds <= SOON_S).count();
@@ -155,6 +159,7 @@ impl DetectionCounter {
             sample.add_measure("out_30s_share", Aggregate::Mean, soon as f64 / each);
             sample.add_measure("out_at_end_share", Aggregate::Mean, at_end as f64 / each);
         }
+
         if kind.has_transitions() {
             let watching = self.roles.watching(self.nodes, faulted).max(1);
             let mut reports: Vec<u64> = self.transitions.clone();
@@ -174,6 +179,7 @@ impl DetectionCounter {
                 most.map(|most| most as f64 / each),
             );
         }
+
         if let Incident::FirstProbe(_) = kind {
             let period = self.crashes.iter().map(|(crashed_at, pinged)| {
                 pinged.map(|pinged| pinged.since(*crashed_at).as_secs_f64())
@@ -183,6 +189,7 @@ impl DetectionCounter {
             sample.add_measures("first_ping_mean_t", Aggregate::Mean, waits.clone());
             sample.add_measures("first_ping_p99_t", Aggregate::P99, waits);
         }
+
         if let Incident::Pause(_) = kind {
             sample.add_measure("tries", Aggregate::Sum, faulty as f64);
             sample.add_measure("failed", Aggregate::Sum, self.failed_by_any.len() as f64);

@@ -88,6 +88,7 @@ pub fn measurements(large: bool) -> Vec<DetectionMeasurement> {
     let mut add = |kind, nodes: &[usize]| {
         all.extend(nodes.iter().map(|nodes| DetectionMeasurement { kind, nodes: *nodes }));
     };
+
     add(Incident::Crash(1), &[128, 1_000]);
     add(Incident::Crash(100), &[1_000]);
     // A zone outage: a third or half of the hosts.
@@ -101,9 +102,11 @@ pub fn measurements(large: bool) -> Vec<DetectionMeasurement> {
     for percent in [0, 5] {
         add(Incident::FirstProbe(percent), &[128, 1_000]);
     }
+
     add(Incident::Pause(3_500), &[50]);
     add(Incident::Freeze(4), &[128]);
     add(Incident::Freeze(16), &[128]);
+
     add(Incident::GrayIn(2), &[100]);
     add(Incident::GrayIn(10), &[1_000]);
     add(Incident::GrayOut(2), &[100]);
@@ -111,6 +114,7 @@ pub fn measurements(large: bool) -> Vec<DetectionMeasurement> {
     add(Incident::FlipFlop(2), &[100]);
     add(Incident::Toggle(5_000), &[50]);
     add(Incident::Deaf, &[50]);
+
     add(Incident::Loss(25), &[100]);
     add(Incident::Loss(40), &[100]);
     add(Incident::Cut(10), &[20]);
@@ -118,6 +122,7 @@ pub fn measurements(large: bool) -> Vec<DetectionMeasurement> {
     add(Incident::Cut(33), &[100]);
     add(Incident::FlappingCut, &[20]);
     add(Incident::OneSidedHalf, &[50]);
+
     add(Incident::Interval, &[crate::experiments::calibration::NODES]);
     add(Incident::Threshold, &[crate::experiments::calibration::NODES]);
     all
@@ -172,12 +177,14 @@ impl Run {
             let tuning = Tuning::of(detector, conditions.detection_time);
             return grid::sample(experiment, cell, tuning, conditions.model, seed);
         }
+
         let scenario = self.scenario(detector);
         let begins = scenario.faults.iter().map(|fault| fault.at()).min().unwrap_or(BEGINS);
         let (begins, ends) = (Time::ZERO + begins, Time::ZERO + scenario.duration);
         let mut simulation = simulate(&scenario, seed)?;
         simulation.hooks_mut().detection_counter =
             Some(Box::new(DetectionCounter::new(begins, kind.roles(nodes), nodes)));
+
         simulation.run_until(Time::ZERO + SETTLES);
         let calm = TrafficMeter::begin(&simulation);
         simulation.run_until(begins);
@@ -186,6 +193,7 @@ impl Run {
         let split = kind.splits().then(|| split::watch(&mut simulation, ends));
         simulation.run_until(ends);
         let sent = sending.sent(&simulation);
+
         let faulty = simulation.faulted().len();
         let Some(counter) = simulation.hooks_mut().detection_counter.take() else {
             unreachable!("it was put there")

@@ -41,6 +41,7 @@ impl DetectionMeasurement {
             ["threshold"] => (Incident::Threshold, NODES),
             _ => return None,
         };
+
         let named = DetectionMeasurement { kind, nodes };
         (named.name() == name && named.is_possible()).then_some(named)
     }

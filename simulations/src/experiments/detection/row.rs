@@ -38,10 +38,12 @@ pub fn pool(
     let runs = samples.len();
     let sum = |of: fn(&Sample) -> f64| samples.iter().map(of).sum::<f64>();
     let a_run = |of: fn(&Sample) -> f64| (runs > 0).then(|| sum(of) / runs as f64);
+
     let mut measures = Measures::default();
     measures.add("fp_per_run", a_run(|sample| sample.false_positives as f64));
     measures.add("fp_at_healthy_per_run", a_run(|sample| sample.false_positives_at_healthy as f64));
     measures.add("healthy_failed_per_run", a_run(|sample| sample.healthy_failed as f64));
+
     if kind.has_victims() {
         let victims = samples.iter().map(|sample| sample.victims).sum();
         let first = sorted(samples.iter().flat_map(|sample| &sample.first_s).copied());
@@ -51,6 +53,7 @@ pub fn pool(
         measures.add("full_median_s", reached(&full, 0.5, victims));
         measures.add("full_p99_s", reached(&full, 0.99, victims));
     }
+
     for (number, KindMeasure { name, aggregate, .. }) in
         samples.iter().take(1).flat_map(|s| s.own.iter().enumerate())
     {
@@ -58,10 +61,12 @@ pub fn pool(
         let values: Vec<Option<f64>> = same.flat_map(|own| own.values.iter().copied()).collect();
         measures.add(name, combine(*aggregate, &values));
     }
+
     let node_s = sum(|sample| sample.node_s);
     let a_node_s = |of: fn(&Sample) -> f64| (node_s > 0.0).then(|| sum(of) / node_s);
     measures.add("messages_per_node_s", a_node_s(|sample| sample.messages as f64));
     measures.add("bytes_per_node_s", a_node_s(|sample| sample.wire_bytes as f64));
+
     DetectionRow {
         name: measurement.name(),
         kind: kind.as_str(),

@@ -62,6 +62,7 @@ impl DetectionMeasurement {
         let Conditions { model, large, .. } = conditions;
         let mut rng = Random::new(seed, "detection phase");
         let at = BEGINS + random_part(PERIOD, &mut rng);
+
         let (faults, lasts) = match self.kind {
             Incident::Crash(random) => {
                 let crash = Fault::Crash { at, nodes: Vec::new(), random, silent: true };
@@ -86,6 +87,7 @@ impl DetectionMeasurement {
             }
             _ => self.link_faults(at, large),
         };
+
         let ends = if matches!(self.kind, Incident::Pause(_)) { BEGINS } else { at };
         self.of(detector, ends + lasts, faults)
     }
@@ -94,6 +96,7 @@ impl DetectionMeasurement {
     fn link_faults(&self, at: Duration, large: bool) -> (Vec<Fault>, Duration) {
         let minutes = |few: u32, many: u32| MINUTE * if large { many } else { few };
         let nodes = self.nodes;
+
         match self.kind {
             Incident::GrayIn(random) => {
                 let lasts = minutes(5, 15);

@@ -53,6 +53,7 @@ fn play(nodes: usize, changes_per_s: u32, seed: u64) -> Result<Run, ScenarioErro
         simulation.slow_down(0, node, &slow);
     }
     simulation.run_for(settling_time(nodes));
+
     let (mut number, mut killed) = (KEYS as u64, Vec::new());
     // A fifth of the nodes fail, one after another.
     for victim in 0..nodes / 5 {
@@ -61,6 +62,7 @@ fn play(nodes: usize, changes_per_s: u32, seed: u64) -> Result<Run, ScenarioErro
         simulation.kill(victim, victim % 2 == 0);
     }
     write_for(&mut simulation, killed.len()..nodes, changes_per_s, SECOND * 8, &mut number);
+
     let detected = simulation.events().filter_map(|event| {
         let (_, at) = killed.iter().find(|(id, _)| event.subject == Some(*id))?;
         let counts = event.kind == EventKind::Failed && event.observer >= killed.len();
@@ -69,6 +71,7 @@ fn play(nodes: usize, changes_per_s: u32, seed: u64) -> Result<Run, ScenarioErro
     let detected_s = sorted(detected);
     let false_failures = simulation.report().metrics["false_failures"];
     let delay_p99_s = key_metrics(&simulation)["keys_delay_p99_s"];
+
     Ok(Run {
         detected_s,
         pairs: killed.len() * (nodes - killed.len()),

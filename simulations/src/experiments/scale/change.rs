@@ -23,6 +23,7 @@ pub(super) fn measure(size: usize, loss: f64, seed: u64) -> Measured {
     let calm = TrafficMeter::begin(&simulation);
     simulation.run_for(GAP);
     let calm = calm.sent(&simulation);
+
     simulation.watch_changes();
     let sending = TrafficMeter::begin(&simulation);
     let (mut rng, change) = (Random::new(seed, "scale change"), new_tag());
@@ -35,6 +36,7 @@ pub(super) fn measure(size: usize, loss: f64, seed: u64) -> Measured {
             simulation.search_for_changes();
         }
     }
+
     let sent = sending.sent(&simulation);
     let watched = simulation.watched_changes();
     let delays: Vec<Vec<f64>> = watched.iter().map(|change| change.delays_s()).collect();
@@ -44,6 +46,7 @@ pub(super) fn measure(size: usize, loss: f64, seed: u64) -> Measured {
     let copies: u64 = watched.iter().map(|change| change.copies).sum();
     let usual = calm.bytes_per_node_s() * sent.seconds;
     let each = changes as f64;
+
     let mut measures = Measures::default();
     measures.add("known_50_s", after(0.5));
     measures.add("known_99_s", after(0.99));

@@ -23,11 +23,13 @@ const LONGEST_WAIT: Duration = Duration::from_secs(300);
 pub(super) fn measure(size: usize, rate: u32, seed: u64) -> Measured {
     let mut simulation = settled_cluster(cluster_of(size), settling_time(size), seed)?;
     simulation.watch_changes();
+
     let (begun, sending) = (simulation.now(), TrafficMeter::begin(&simulation));
     let (mut rng, change) = (Random::new(seed, "scale churn"), new_tag());
     let changes = LASTS_S * u64::from(rate);
     let (mut samples, mut views, mut tables) = (0_u32, 0_u32, 0_u32);
     let mut next_sample = begun + STEP;
+
     for number in 0..changes {
         let at = begun + Duration::from_micros(number * 1_000_000 / u64::from(rate));
         while next_sample <= at {
@@ -41,6 +43,7 @@ pub(super) fn measure(size: usize, rate: u32, seed: u64) -> Measured {
         simulation.run_until(at);
         simulation.change_attributes(rng.below(size), &change, number);
     }
+
     let last = simulation.now();
     simulation.run_until(begun + SECOND * LASTS_S as u32);
     let sent = sending.sent(&simulation);
@@ -54,12 +57,14 @@ pub(super) fn measure(size: usize, rate: u32, seed: u64) -> Measured {
         simulation.search_for_changes();
         false
     });
+
     let watched = simulation.watched_changes();
     let delays = sorted(watched.iter().flat_map(|change| change.delays_s()));
     let pairs = watched.len() * size;
     let within = |bound| delays.partition_point(|delay| *delay <= bound) as f64 / pairs as f64;
     let copies: u64 = watched.iter().map(|change| change.copies).sum();
     let share = |count: u32| f64::from(count) / f64::from(samples.max(1));
+
     let mut measures = Measures::default();
     measures.add("bytes_per_node_s", sent.bytes_per_node_s());
     measures.add("max_node_bytes_per_s", sent.bytes().last().map(|most| most / sent.seconds));

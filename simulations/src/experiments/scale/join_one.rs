@@ -19,10 +19,12 @@ pub(super) fn measure(size: usize, seed: u64) -> Measured {
     let scenario = cluster_of(size - 1).fault(Fault::Join { at, count: 1 });
     // Stop right before it joins.
     let mut simulation = settled_cluster(scenario, at - Duration::from_micros(1), seed)?;
+
     let (newcomer, sending) = (size - 1, TrafficMeter::begin(&simulation));
     let mut knows_all = None;
     let mut known_by = vec![None; size];
     let begun = simulation.now();
+
     let known = run_until(&mut simulation, STEP, LONGEST_WAIT, |simulation| {
         let passed = simulation.now().since(begun).as_secs_f64();
         let mut all = true;
@@ -36,9 +38,11 @@ pub(super) fn measure(size: usize, seed: u64) -> Measured {
         knows_all = known_by[newcomer];
         all
     });
+
     let delays = sorted(known_by[..newcomer].iter().flatten().copied());
     simulation.run_for(SECOND);
     let sent = sending.sent(&simulation);
+
     let mut measures = Measures::default();
     measures.add("newcomer_knows_all_s", knows_all);
     measures.add("known_by_50_s", reached(&delays, 0.5, newcomer));

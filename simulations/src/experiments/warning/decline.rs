@@ -83,6 +83,7 @@ impl Decline {
     fn faults(self, label: &str) -> Vec<Fault> {
         let step = (CRASH_AT - DECLINE_FROM) / STEPS;
         let nodes = vec![label.to_owned()];
+
         let mut faults = Vec::new();
         for number in 0..STEPS {
             let (at, until) = (DECLINE_FROM + step * number, DECLINE_FROM + step * (number + 1));
@@ -111,6 +112,7 @@ impl Decline {
                 }
             }
         }
+
         faults.push(Fault::Crash { at: CRASH_AT, nodes, random: 0, silent: true });
         faults
     }

@@ -166,6 +166,7 @@ impl Alarms {
 pub fn play(decline: Decline, seed: u64) -> Result<WarningTrial, ScenarioError> {
     let (scenario, declining) = decline.scenario(seed);
     let mut simulation = Simulation::new(&scenario, seed)?;
+
     let ends = Time::ZERO + scenario.duration;
     let mut alarms: Vec<Alarms> = Method::ALL.iter().map(|_| Alarms::default()).collect();
     // Engines first have to learn about their links.
@@ -184,6 +185,7 @@ pub fn play(decline: Decline, seed: u64) -> Result<WarningTrial, ScenarioError> 
             alarms.update(now, &levels);
         }
     }
+
     let declining = MemberId::of(&declining);
     let failed = |event: &&crate::ObservedEvent| {
         event.kind == EventKind::Failed && event.subject == Some(declining)

@@ -102,6 +102,7 @@ impl Week {
     /// [`ScenarioError`] names the invalid parameter.
     pub fn run(&self, mut progress: impl FnMut(f64)) -> Result<WeekReport, ScenarioError> {
         self.check()?;
+
         let engine =
             EngineSettings { detection_time: Some(DETECTION_TIME), ..EngineSettings::default() };
         let scenario = Scenario { engine, ..Scenario::new("week", self.members + 1, self.span) }
@@ -111,6 +112,7 @@ impl Week {
         simulation.run_until(Time::ZERO);
         let known = ObserverHistory::new(OBSERVER, simulation.world().ground_truth.processes());
         simulation.hooks_mut().observer_history = Some(Box::new(known));
+
         let end = Time::ZERO + self.span;
         for PlannedAction { at, node, act } in plan::steps(self) {
             simulation.run_until(at);
@@ -119,6 +121,7 @@ impl Week {
         }
         simulation.run_until(end);
         progress(1.0);
+
         let history = simulation.hooks_mut().observer_history.take().unwrap_or_default();
         let seen = history.report(end);
         let members = (1..=self.members).map(|node| {

@@ -44,6 +44,7 @@ fn of_node(week: &Week, node: usize) -> Vec<PlannedAction> {
     let end = Time::ZERO + week.span;
     let mut steps = Vec::new();
     let mut at = Time::ZERO;
+
     loop {
         // 0.25 to 1.75 times the mean.
         at += QUIET.max(week.mean_uptime.mul_f64(0.25 + 1.5 * rng.unit()));
@@ -53,6 +54,7 @@ fn of_node(week: &Week, node: usize) -> Vec<PlannedAction> {
         if at + QUIET > end {
             return steps;
         }
+
         let (act, length, then) = match kind {
             0..=9 => (Act::Crash { silent: false }, length, Act::Start),
             10..=13 => (Act::Crash { silent: true }, length, Act::Start),
@@ -63,6 +65,7 @@ fn of_node(week: &Week, node: usize) -> Vec<PlannedAction> {
                 continue;
             }
         };
+
         steps.push(PlannedAction { at, node, act });
         at += length;
         // An outage that would end later lasts to the end.

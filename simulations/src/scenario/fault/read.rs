@@ -25,6 +25,7 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
         // Treat the value as an unknown name, because only that error lists the valid kinds.
         *kind = kind.to_string().into();
     }
+
     let kind = match fields.get("kind").and_then(Value::as_str) {
         Some("kill") => Some("crash"),
         Some("pause") => Some("freeze"),
@@ -74,6 +75,7 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
         }
         _ => None,
     };
+
     fields.extend(kind.map(|kind| ("kind".to_owned(), kind.into())));
     fields.try_into().map_err(|error: toml::de::Error| {
         let Some((start, kinds)) = error.message().split_once("one of `crash`,") else {

@@ -52,6 +52,7 @@ impl Simulation {
     pub(super) fn sample_completeness(&mut self) {
         let world = &mut self.world;
         let Some(checker) = &mut world.checkers.completeness else { return };
+
         let survivors = world.nodes.iter().enumerate().filter_map(|(index, node)| {
             let running = node.running.as_ref().filter(|running| !running.leaving)?;
             let engine = &running.engine;
@@ -59,6 +60,7 @@ impl Simulation {
             if !matches!(standing, Standing::Member | Standing::BackingOff) {
                 return None;
             }
+
             let peers = engine.members().filter(|it| it.is_live() && it.id() != node.name.id());
             let listed = peers.map(|member| Listed {
                 target: Target::of(member.id(), member.life()),
@@ -75,6 +77,7 @@ impl Simulation {
                 serving: member.is_serving(),
                 unreachable: member.is_unreachable(),
             });
+
             let troubles =
                 world.ground_truth.troubles(index, world.now - world.config.period, world.now);
             let mut stalls = troubles
@@ -89,6 +92,7 @@ impl Simulation {
             let stalls_briefly = node.is_impaired()
                 && stall.is_some_and(|(it, slowdown)| is_brief_stall(it, slowdown, &world.config))
                 && stalls.next().is_none();
+
             Some(Survivor {
                 node: index,
                 process: running.process,
@@ -104,9 +108,11 @@ impl Simulation {
             })
         });
         let survivors: Vec<Survivor> = survivors.collect();
+
         let (mild, negligible) = (world.checkers.harms.mild, world.checkers.harms.negligible);
         let path = |a, b| world.network.path(a, b, mild);
         checker.sampled(world.now, &world.ground_truth, &survivors, path);
+
         if let Some(pools) = &mut world.checkers.pools {
             let members = survivors.iter().filter(|it| !it.backs_off).filter_map(|it| {
                 let engine = &world.nodes[it.node].running.as_ref()?.engine;
@@ -124,6 +130,7 @@ impl Simulation {
                 survivors.iter().all(|it| !it.impaired && is_sound(it))
             });
         }
+
         let Some((readmission, reconnection)) = &mut world.checkers.rejoining else { return };
         // These guarantees do not tolerate mild loss.
         let path = |a, b| world.network.path(a, b, Tolerance { loss: negligible.loss, ..mild });

@@ -30,11 +30,13 @@ impl Simulation {
             self.counters.dropped(DropReason::NobodyThere);
             return;
         };
+
         self.counters.delivered();
         self.world.trace.add(b'd', self.world.now, sender as u64, node as u64, bytes);
         let opened = running.sealer.as_mut().map_or(Ok(&bytes[..]), |sealer| sealer.open(bytes));
         // The engine refuses a datagram that is still sealed, and counts it.
         let bytes = opened.unwrap_or(bytes);
+
         self.world.recorder.datagram_received(self.world.now, node, sender, bytes, *corrupt);
         if let Some(checker) = self.world.checkers.completeness.as_mut().filter(|_| !corrupt) {
             checker.probes.datagram_received(self.world.now, running.process, bytes);
@@ -42,6 +44,7 @@ impl Simulation {
         if let Some(marks) = &mut self.world.checkers.marks {
             marks.datagram_received(running.engine.config().cluster, running.process, bytes);
         }
+
         let (now, from) = (running.clock.local(self.world.now), source.address(address(*from)));
         if *corrupt {
             // Due timers go first, so that all later changes come from the datagram.
@@ -60,6 +63,7 @@ impl Simulation {
     pub(super) fn drain_engine(&mut self, node: usize) {
         let now = self.world.now;
         let mut departed = false;
+
         loop {
             let Node { running, freeze, .. } = &mut self.world.nodes[node];
             let Some(running) = running.as_mut() else { return };
@@ -79,12 +83,14 @@ impl Simulation {
                 if matches!(event, Event::Seed { result: Ok(_), .. }) {
                     self.fault_log.joined_through_seed(running.process);
                 }
+
                 departed |= matches!(event, Event::Departed { .. });
                 let observed =
                     ObservedEvent::of(&event, &running.engine, now, node, running.process);
                 self.world.recorder.event(now, node, &event);
                 let (truth, table) = (&self.world.ground_truth, running.engine.table());
                 self.world.recorder.attributes_seen(truth, &observed, table);
+
                 self.world.checkers.false_failures.judge_verdict(truth, &observed, &running.engine);
                 if let Some(alarms) = &mut self.world.checkers.alarms {
                     alarms.observe(now, node, &event, running.engine.table().live_len());
@@ -102,10 +108,12 @@ impl Simulation {
                 break;
             }
         }
+
         if departed {
             self.stop(node);
             return;
         }
+
         let Some(running) = self.world.nodes[node].running.as_ref() else { return };
         self.view_sampler.note_view(node, running.engine.table().summary().view_id);
         self.inspect(node);
@@ -151,6 +159,7 @@ impl Simulation {
         let Some(sealed) = self.world.nodes[node].seal(&bytes) else {
             return self.world.checkers.traffic.seal_failed(self.world.now, node);
         };
+
         self.world.checkers.sent(self.world.now, node, PacketKind::Datagram, sealed.len());
         self.world.checkers.fault_traffic.sent(self.world.now, &bytes);
         if let Some(checker) = &mut self.world.checkers.completeness
@@ -158,6 +167,7 @@ impl Simulation {
         {
             checker.probes.datagram_sent(self.world.now, running.process, &bytes);
         }
+
         let to = self.world.destination(node, to, Protocol::Udp);
         let numbers = (
             self.world.addresses.number(self.world.nodes[node].address),
@@ -167,6 +177,7 @@ impl Simulation {
         if let Some(owner) = owner {
             self.hooks.sent(self.world.now, owner, &bytes, self.world.config.cluster);
         }
+
         let fate =
             self.world.network.datagram_fate(node, owner.unwrap_or(usize::MAX), sealed.len());
         let nobody = Fate::Drop(DropReason::NobodyThere);
@@ -176,6 +187,7 @@ impl Simulation {
             self.pass_firewalls(node, owner, fate)
         });
         self.world.recorder.datagram_sent(self.world.now, node, owner, &bytes, fate);
+
         let (Some(from), Some(to), Some(owner)) = (numbers.0, numbers.1, owner) else {
             self.counters.dropped(DropReason::NobodyThere);
             return;
@@ -188,6 +200,7 @@ impl Simulation {
                 return;
             }
         };
+
         let (bytes, corrupt) = match delivery.flipped {
             Some(bit) => (flip(&sealed, bit).into(), true),
             None => (sealed, false),

@@ -29,6 +29,7 @@ impl Simulation {
         else {
             return;
         };
+
         let Checkers { occupancy, incarnations, mirrors, .. } = &mut self.world.checkers;
         if let Some(mirrors) = mirrors {
             mirrors.inspect(self.world.now, index, &running.engine);
@@ -37,10 +38,12 @@ impl Simulation {
             running.inspection = self.world.now + self.world.config.period;
             occupancy.sampled(self.world.now, index, &running.engine.occupancy());
         }
+
         let table = running.engine.table();
         let sync = table.summary().sync;
         if running.sync != sync {
             running.sync = sync;
+
             let backs_off = running.engine.standing() == Standing::BackingOff;
             if running.backs_off != backs_off && self.world.scenario.expect.allows_back_off {
                 let cause = Cause::BackOff(index);
@@ -51,6 +54,7 @@ impl Simulation {
                 self.world.ground_truth.changed(self.world.now);
             }
             running.backs_off = backs_off;
+
             let instance = table.own_life().instance;
             if self
                 .world
@@ -60,6 +64,7 @@ impl Simulation {
             {
                 self.world.ground_truth.instance_changed(running.process, instance);
             }
+
             if let Some(record) = table.get(table.own_id()) {
                 let process = (running.process, index);
                 incarnations.own_claim(self.world.now, process, table.own_life(), &record.claim);
@@ -106,10 +111,12 @@ impl Simulation {
         if self.world.network.bottlenecks.sample(now, delay_max, period * OVERLOAD_PERIODS) {
             self.links_changed();
         }
+
         let equal = self.sample_views();
         self.members_agree = equal;
         let converged = equal && self.view_sampler.attributes_agree(&self.world);
         self.world.checkers.convergence.sampled(self.world.now, converged);
+
         if self
             .world
             .scenario
@@ -125,15 +132,18 @@ impl Simulation {
                 views,
             );
         }
+
         if self.uses_keys {
             let differ = self.view_sampler.nodes_with_different_keys(&self.world).is_some();
             self.world.checkers.keys.sampled(self.world.now, equal, differ);
         }
+
         self.sample_quorums();
         self.world.checkers.false_failures.sampled(self.world.now, &self.world.ground_truth);
         if self.world.checkers.completeness.as_ref().is_some_and(|it| it.is_due(self.world.now)) {
             self.sample_completeness();
         }
+
         self.world.queue.push(next, Action::SampleViews);
     }
 
@@ -185,6 +195,7 @@ impl Simulation {
     pub(super) fn check_statuses(&mut self, number: usize) {
         let Some(rule) = self.world.scenario.expect.statuses.get(number) else { return };
         let labels: Vec<String> = self.world.nodes.iter().map(|node| node.label.clone()).collect();
+
         let mut about: BTreeSet<MemberId> = BTreeSet::new();
         for label in &rule.about {
             match label.as_str() {
@@ -194,6 +205,7 @@ impl Simulation {
                 label => about.extend(members_of(label)),
             }
         }
+
         let named = |by: &Vec<String>| by.iter().flat_map(|l| nodes_of(l, &labels)).collect();
         let observers: BTreeSet<usize> = match &rule.by {
             Some(by) => named(by),
@@ -202,6 +214,7 @@ impl Simulation {
                 (0..self.world.nodes.len()).filter(|node| !harmed.contains(node)).collect()
             }
         };
+
         for observer in observers {
             let node = &self.world.nodes[observer];
             let Some(running) = node.running.as_ref().filter(|r| !r.leaving) else { continue };

@@ -136,6 +136,7 @@ impl Simulation {
                 self.world.queue.push(Time::ZERO, Action::Fault(number));
             }
         }
+
         let mut start = Time::ZERO;
         for number in 0..scenario.nodes {
             let label = format!("n{number}");
@@ -148,6 +149,7 @@ impl Simulation {
         if scenario.start.known {
             self.world.queue.push(start, Action::StartKnown);
         }
+
         for (number, (at, until)) in scenario.fault_times().enumerate() {
             if !before_start(number, at) {
                 self.world.queue.push(Time::ZERO + at, Action::Fault(number));
@@ -156,12 +158,14 @@ impl Simulation {
                 self.world.queue.push(Time::ZERO + until, Action::FaultEnd(number));
             }
         }
+
         for (number, hang_up) in scenario.wills.hang_ups.iter().enumerate() {
             self.world.queue.push(Time::ZERO + hang_up.at, Action::HangUp(number));
         }
         for (number, rule) in scenario.expect.statuses.iter().enumerate() {
             self.world.queue.push(Time::ZERO + rule.at, Action::CheckStatuses(number));
         }
+
         self.links_changed();
         self.world.queue.push(Time::ZERO + scenario.started(), Action::SampleViews);
         self.world.queue.push(Time::ZERO, Action::InspectTable);

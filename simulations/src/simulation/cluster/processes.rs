@@ -73,6 +73,7 @@ impl Simulation {
         else {
             return false;
         };
+
         node.silent = false;
         let settings = self.world.scenario.engine_settings();
         let (mut engine, instance) = match node.boot(
@@ -88,17 +89,20 @@ impl Simulation {
                 return false;
             }
         };
+
         #[cfg(feature = "planted-bugs")]
         engine.set_rules(self.rules);
         engine.share_attributes(self.attributes.clone());
         engine.set_seeds(node.seeds(&self.seeds));
         engine.advance_probe_schedule(now, probe_phase);
+
         let process = self.world.ground_truth.started(now, index, node.name.id(), instance);
         let clock = ProcessClock::new(now, node.fast_ppm);
         let running = node.running.insert(Running::new(engine, process, clock, now));
         if self.world.scenario.sealed {
             running.seal();
         }
+
         self.world.trace.add(b's', now, index as u64, process as u64, &[]);
         self.world.recorder.started(now, index, node.name.id());
         if self.uses_keys {

@@ -85,6 +85,7 @@ impl Simulation {
                 order.push(id);
             }
         }
+
         let start = &self.world.scenario.start;
         let acquainted = if start.known { self.world.scenario.nodes } else { 0 };
         let events: Vec<&ObservedEvent> = self.events().collect();
@@ -98,6 +99,7 @@ impl Simulation {
             let member = names.get(&id)?.clone();
             Some(Timeline { member, steps: statuses.remove(&id)? })
         };
+
         RunSummary {
             seed: self.world.seed,
             virtual_s: self.world.now.as_secs_f64(),

@@ -27,6 +27,7 @@ impl Simulation {
             .nodes_with_different_keys(&self.world)
             .map(|nodes| describe_difference(&nodes));
         self.world.checkers.keys.ends(keys, views.judged);
+
         let mut metrics = BTreeMap::new();
         let faulted: Vec<usize> = self.fault_log.faulted().iter().copied().collect();
         let mut findings = self.world.checkers.finish(
@@ -41,6 +42,7 @@ impl Simulation {
         }
         self.add_counters(&mut metrics);
         findings.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
+
         let mut checks: Vec<Check> =
             findings.into_iter().map(|finding| finding.into_check(|| self.names())).collect();
         self.name_members_in_back_off(&mut checks);
@@ -55,6 +57,7 @@ impl Simulation {
             check.detail.push('\n');
             check.detail.push_str(&self.world.scenario.replay(self.world.seed));
         }
+
         Report {
             scenario: self.world.scenario.name.clone(),
             seed: self.world.seed,

@@ -88,6 +88,7 @@ impl Simulation {
         let up: Vec<usize> = candidates.into_iter().filter(is_up).collect();
         // Another fault may have restarted them.
         down.retain(|node| !is_up(node));
+
         let pick = |from: &[usize]| from.get(scale(bits, from.len() as u64) as usize).copied();
         let step = match step {
             Step::Leave | Step::Crash if down.len() >= churn.most_down => Step::Restart,
@@ -99,6 +100,7 @@ impl Simulation {
             Step::Restart if !were_down.is_empty() => pick(&were_down)?,
             _ => pick(&up)?,
         };
+
         let states = self.states_of(&[node]);
         let affected = match step {
             Step::Leave => self.begin_leave(node, LEAVE_DEADLINE),

@@ -18,6 +18,7 @@ impl Simulation {
     ) {
         let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) else { return };
         let ([down_for, wait], memory, now) = (fault.deploy_times(), fault.memory, self.world.now);
+
         if let Some(node) = down {
             if self.world.nodes[node].running.as_ref().is_some_and(|running| running.leaving) {
                 self.stop(node);
@@ -29,6 +30,7 @@ impl Simulation {
             }
             return;
         }
+
         // A node that is down has yet to start, or belongs to another fault.
         while let Some(node) = left.pop_front() {
             if self.apply_to(number, &[node], |sim, node| sim.begin_leave(node, LEAVE_DEADLINE)) {

@@ -180,10 +180,12 @@ impl Simulation {
         if let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) {
             return self.end_extra_fault(number, index, fault.kind);
         }
+
         let Some(fault) = self.world.scenario.faults.get(number) else { return };
         let cause = Cause::Fault(number);
         let impaired = self.world.ground_truth.troubled_by(number);
         self.world.recorder.fault_ends(self.world.now, number, fault.kind(), &impaired);
+
         match fault {
             Fault::Partition(_) => {
                 self.ongoing.remove(&number);

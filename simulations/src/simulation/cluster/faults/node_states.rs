@@ -28,6 +28,7 @@ impl Simulation {
             let left = last.is_some_and(|p| p.ended.is_some_and(|(_, how)| how == Ending::Left));
             return vec![if left { "left" } else { "crashed" }];
         };
+
         let (own, standing) = (running.engine.table(), running.engine.standing());
         let shown = |status| {
             let claims = tables.values().filter_map(|table| Some(table.get(own.own_id())?.claim));
@@ -38,6 +39,7 @@ impl Simulation {
         let process = self.world.ground_truth.process(running.process);
         let apart =
             |other| self.world.network.sides().is_some_and(|sides| sides.separate(index, other));
+
         let states = [
             ("joining", process.is_some_and(|process| young(process.started))),
             ("alone", standing == Standing::Member && own.live_len() < 2),
@@ -52,6 +54,7 @@ impl Simulation {
             ("partitioned", (0..self.world.nodes.len()).any(apart)),
             ("bad_links", self.world.network.singles_out(index)),
         ];
+
         let mut states: States =
             states.into_iter().filter_map(|(state, holds)| holds.then_some(state)).collect();
         if states.is_empty() {

@@ -78,6 +78,7 @@ impl Simulation {
         let Some(running) = self.world.nodes[index].running.as_mut() else { return false };
         let now = running.clock.local(self.world.now);
         let tags_before = running.engine.table().own_attributes().tags.clone();
+
         let mut changes: Vec<OwnAttributes> = Vec::new();
         if !update.tags.is_empty() {
             let mut tags = tags_before.clone();
@@ -88,12 +89,14 @@ impl Simulation {
         changes.extend(update.serving.map(OwnAttributes::Serving));
         let changed =
             changes.into_iter().try_for_each(|change| running.engine.set_own(now, change));
+
         let own = running.engine.table();
         self.world.recorder.changed(self.world.now, own.own_id(), own.own_attributes().version);
         if own.own_attributes().tags != tags_before {
             let (truth, version) = (&self.world.ground_truth, own.own_attributes().version);
             self.world.recorder.tags_changed(truth, self.world.now, running.process, version);
         }
+
         if let Err(error) = changed {
             self.fault_log.had_no_effect(text!(NodeId(index), " cannot change: {error}"));
         }

@@ -91,7 +91,8 @@ fn batches(models: bool) -> Vec<Batch> {
             if experiment == Experiment::Crash && published.alpha != 5.0 {
                 continue;
             }
-            let (tuning, model) = (tuning(published), Model::MEMBERLIST);
+            let tuning = tuning(published);
+            let model = Model::MEMBERLIST;
             batches.push(Batch { experiment, published: Some(published), tuning, model });
         }
     }

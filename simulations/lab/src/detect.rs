@@ -191,7 +191,8 @@ fn measure(
     let mut wall_s = vec![0.0; samples.len()];
     for (number, result) in ended {
         let Job { row, detector, run } = &work[number];
-        let (name, seed) = (rows[*row].name(), run.seed);
+        let name = rows[*row].name();
+        let seed = run.seed;
         let (sample, seconds) =
             result.map_err(|why| Failure::Unmet(format!("{name}, seed {seed}: {why}")))?;
         let place = row * detectors.len() + detector;

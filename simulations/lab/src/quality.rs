@@ -271,7 +271,8 @@ fn section(traced: &Traced) -> String {
         let curve = traced.curves.iter().find(|curve| curve.policy == *name)?;
         let points = curve.points.iter().filter(|point| point.detection_s <= DRAWN_UNTIL);
         let points = points.map(|point| (point.detection_s, point.mistakes_per_s * 3_600.0));
-        let (name, points) = ((*name).to_owned(), points.collect());
+        let name = (*name).to_owned();
+        let points = points.collect();
         Some(curves::Curve { name, points, numbers: Vec::new() })
     });
     let drawn: Vec<curves::Curve> = drawn.collect();

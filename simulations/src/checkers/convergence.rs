@@ -118,7 +118,8 @@ impl Convergence {
     /// Adds the final comparison and the difference that it found.
     pub(crate) fn ends(&mut self, at: Time, problem: Option<Text>, views: JudgedViews) {
         self.sampled(at, problem.is_none());
-        (self.problem, self.views) = (problem, views);
+        self.problem = problem;
+        self.views = views;
     }
 
     /// Judges the samples so far. The faults of the calm phase would otherwise restart the time.
@@ -129,7 +130,8 @@ impl Convergence {
         problem: Option<Text>,
         views: JudgedViews,
     ) {
-        (self.problem, self.views) = (problem, views);
+        self.problem = problem;
+        self.views = views;
         self.before_calm = self.finish(truth, at, &mut Metrics::new());
     }
 
@@ -177,7 +179,8 @@ impl Convergence {
             }
             None => {
                 let problem = self.problem.clone().unwrap_or_else(|| "no view at all".into());
-                let (early, limit) = (ended_early(calm, limit, end), show(limit));
+                let early = ended_early(calm, limit, end);
+                let limit = show(limit);
                 let detail = text!(
                     "not converged at the end ({end}), last change at {calm}: ",
                     problem,

@@ -52,7 +52,8 @@ impl EventRules {
         let subjects = rule.about.as_ref().map(|labels| subjects(labels, truth, faulted));
         let mut pairs = 0u64;
         let mut wrong = Violations::default();
-        let (mut uncounted, mut uncounted_nodes) = (0, BTreeSet::new());
+        let mut uncounted = 0;
+        let mut uncounted_nodes = BTreeSet::new();
         let mut started = BTreeSet::new();
 
         for (number, observer) in truth.processes().iter().enumerate() {

@@ -47,7 +47,8 @@ impl Count {
 
     /// All datagrams, and the probes among them, per process and second up to `end`. A stalled process counts too.
     fn rates(&self, truth: &GroundTruth, end: Time) -> [f64; 2] {
-        let (mut process_s, mut counted_until) = (0.0, Time::ZERO);
+        let mut process_s = 0.0;
+        let mut counted_until = Time::ZERO;
         for span in &self.spans {
             let (from, to) =
                 (counted_until.max(Time::ZERO + span.start), end.min(Time::ZERO + span.end));
@@ -71,8 +72,8 @@ pub(crate) struct FaultTraffic {
 
 impl FaultTraffic {
     pub(crate) fn new(scenario: &Scenario, config: &Config) -> FaultTraffic {
-        let (end, window) =
-            (scenario.calm_from.unwrap_or(scenario.duration), config.period * PERIODS);
+        let end = scenario.calm_from.unwrap_or(scenario.duration);
+        let window = config.period * PERIODS;
 
         let faults = scenario
             .faults

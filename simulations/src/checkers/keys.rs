@@ -147,7 +147,8 @@ impl Keys {
 
     /// Records the final comparison of the members' keys.
     pub(crate) fn ends(&mut self, difference: Option<Text>, judged: usize) {
-        (self.difference, self.judged) = (difference, judged);
+        self.difference = difference;
+        self.judged = judged;
     }
 
     pub(crate) fn finish(&self, end: Time, metrics: &mut Metrics) -> Vec<Finding> {

@@ -35,7 +35,8 @@ impl LinkHistory {
             (_, LinkState::Cut) => self.open.last_mut().into_iter().for_each(|open| open.1 = now),
             _ => {}
         }
-        (self.link, self.since) = (link, now);
+        self.link = link;
+        self.since = now;
     }
 }
 

@@ -57,7 +57,8 @@ impl Mirrors {
         });
         let periods = if mirror.compared_hash == hash { QUIET_PERIODS } else { 1 };
         if now >= mirror.compared_at + self.period * periods {
-            (mirror.compared_at, mirror.compared_hash) = (now, hash);
+            mirror.compared_at = now;
+            mirror.compared_hash = hash;
             mirror.compare(now, node, engine, &mut self.violations);
         }
     }

@@ -51,7 +51,8 @@ impl Pools {
             if serving * 2 >= size {
                 continue;
             }
-            let (node, since) = (damped.node, before.get(&damped.node).copied().unwrap_or(now));
+            let node = damped.node;
+            let since = before.get(&damped.node).copied().unwrap_or(now);
             if now.since(since) < self.detection_time * ENDS_AFTER {
                 self.needed.insert(node, since);
             } else {

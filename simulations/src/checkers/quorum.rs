@@ -130,7 +130,8 @@ impl Quorums {
             let known =
                 |process: &Process| process.node == sample.node && process.ended == Time::MAX;
             if !self.processes.iter().any(known) {
-                let (node, started) = (sample.node, sample.started);
+                let node = sample.node;
+                let started = sample.started;
                 self.processes.push(Process { node, started, ended: Time::MAX });
             }
         }
@@ -204,7 +205,8 @@ impl Quorums {
             self.due += 1;
             self.due_despite_faults += u64::from(faults || reached.len() < healthy.len());
             if !sample.majority {
-                let (node, size) = (sample.node, self.size);
+                let node = sample.node;
+                let size = self.size;
                 self.missing.add(|| {
                     text!(
                         "{now}: ",

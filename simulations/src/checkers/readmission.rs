@@ -158,7 +158,8 @@ impl Readmission {
         path: impl Fn(usize, usize) -> Path,
     ) {
         // The two processes of each faulty link. A faulty process is paired with itself.
-        let (mut faults, mut is_lossy) = (Vec::new(), false);
+        let mut faults = Vec::new();
+        let mut is_lossy = false;
         for (place, a) in survivors.iter().enumerate() {
             faults.extend((a.impaired || a.is_frozen).then_some([a.process; 2]));
             is_lossy |= a.impaired;

@@ -141,7 +141,8 @@ impl TrafficBounds {
 
         let window = at.as_micros() / WINDOW_MICROS;
         if sender.window != window {
-            (sender.window, sender.in_window) = (window, 0);
+            sender.window = window;
+            sender.in_window = 0;
         }
         sender.in_window += bytes as u64;
         sender.peak = sender.peak.max(sender.in_window);

@@ -58,7 +58,8 @@ impl Queue {
 
     /// Takes stream data that its sender paces, and returns the delay of the last byte. The sender gives up at `timeout`.
     fn pace(&mut self, now: Time, bytes: usize, timeout: Duration) -> Duration {
-        let (burst_ends, time) = (self.advance(now), self.transmission_time(bytes));
+        let burst_ends = self.advance(now);
+        let time = self.transmission_time(bytes);
         let wait = (self.idle_at + self.paced + time).since(burst_ends);
         self.paced += time.saturating_sub(wait.saturating_sub(timeout));
         wait

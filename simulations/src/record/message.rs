@@ -162,7 +162,8 @@ struct MessageBuilder {
 impl MessageBuilder {
     fn from(heartbeat: Heartbeat) -> MessageBuilder {
         let sender = heartbeat.sender.id;
-        let (subject, for_recipient) = (None, false);
+        let subject = None;
+        let for_recipient = false;
         MessageBuilder {
             sender,
             kind: "",
@@ -201,7 +202,8 @@ impl MessageBuilder {
             Body::Compare => self.kind = "compare",
             Body::Sketch(part) => {
                 self.kind = "sketch";
-                let (symbols, first) = (part.symbols.len(), part.first);
+                let symbols = part.symbols.len();
+                let first = part.first;
                 self.note = format!("{symbols} symbols from {first} on, {} live", part.live);
             }
             Body::More { count: 0, .. } => {

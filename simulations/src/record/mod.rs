@@ -204,7 +204,8 @@ impl Recorder {
             updates.received(at, Received { node, from, is_frame: false, bytes: bytes.to_vec() });
         }
         recording.message(at, (node, Some(node)), bytes, Decoded::datagram, |names, message| {
-            let (from, bytes) = (names.node(from), bytes.len());
+            let from = names.node(from);
+            let bytes = bytes.len();
             EntryKind::Received { from, bytes, corrupt, message }
         });
     }

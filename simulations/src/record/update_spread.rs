@@ -225,7 +225,8 @@ impl UpdateSpread {
         version: AttributesVersion,
     ) -> Option<()> {
         self.advance(event.at);
-        let (member, process) = (event.subject?, truth.number(event.life?.instance)?);
+        let member = event.subject?;
+        let process = truth.number(event.life?.instance)?;
         let observer = truth.process(event.process)?;
         let is_news = |change: &Followed| {
             change.version <= Some(version)

@@ -10,10 +10,8 @@ impl Scenario {
     pub(super) fn validate_extra_fault(&self, i: usize, fault: &ExtraFault) -> Result<(), Wrong> {
         let path =
             |field| vec![PathStep::Key("extra_faults"), PathStep::Item(i), PathStep::Key(field)];
-        let (wrong, kind) = (
-            |field, problem| Wrong { path: path(field), problem },
-            fault.kind.as_str().trim_start_matches("link_"),
-        );
+        let wrong = |field, problem| Wrong { path: path(field), problem };
+        let kind = fault.kind.as_str().trim_start_matches("link_");
 
         self.validate_times(fault.at, fault.until, &path)?;
         for (field, labels) in [

@@ -95,7 +95,8 @@ impl<'de, K: DeserializeSeed<'de>> DeserializeSeed<'de> for KeySeed<K> {
         let field = seed.deserialize(StrDeserializer::<value::Error>::new(&key));
         // The error ends with the list of valid keys.
         field.map(Key::Field).map_err(|error| {
-            let (error, keys) = (error.to_string(), further.iter().map(|key| format!(", `{key}`")));
+            let error = error.to_string();
+            let keys = further.iter().map(|key| format!(", `{key}`"));
             let unlisted = String::from_iter(keys.filter(|key| !error.contains(key)));
             D::Error::custom(error + &unlisted)
         })

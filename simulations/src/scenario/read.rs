@@ -71,7 +71,8 @@ impl Scenario {
 }
 
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    let (file, bytes_max) = (File::open(path)?, FILE_MIB_MAX << 20);
+    let file = File::open(path)?;
+    let bytes_max = FILE_MIB_MAX << 20;
     let mut bytes = Vec::new();
     (&file).take(bytes_max + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {

@@ -61,7 +61,8 @@ impl Scenario {
     /// Reads a text without checking its values. An error has its position in the text.
     pub(super) fn deserialize_text(text: &str) -> Result<Scenario, Error> {
         let mut root = DeTable::parse(text)?;
-        let (mut written, mut moving) = (Written::default(), Vec::new());
+        let mut written = Written::default();
+        let mut moving = Vec::new();
         if let Some(DeValue::Array(faults)) =
             root.get_mut().get_mut("faults").map(|it| it.get_mut())
         {
@@ -83,7 +84,8 @@ impl Scenario {
 
     /// Reads a table without checking its values.
     pub(super) fn deserialize_table(mut table: Table) -> Result<Scenario, Error> {
-        let (mut written, mut moving) = (Written::default(), Vec::new());
+        let mut written = Written::default();
+        let mut moving = Vec::new();
         if let Some(Value::Array(faults)) = table.get_mut("faults") {
             (*faults, moving) = written.split(std::mem::take(faults), |fault| {
                 Some(is_extra(fault.get("kind")?.as_str()?, |key| {

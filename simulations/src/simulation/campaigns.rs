@@ -118,7 +118,8 @@ impl Seats {
         let token = self.seat.as_ref().map(|seat| seat.token);
         if term == self.term && token == replaces {
             self.last_token += 1;
-            let (holder, token) = (ask.claim.candidate.clone(), Token(self.last_token));
+            let holder = ask.claim.candidate.clone();
+            let token = Token(self.last_token);
             self.seat = Some(GrantedSeat { holder, token, lease: ask.claim.lease });
         }
     }
@@ -173,7 +174,8 @@ impl Seats {
     fn send_claim(&mut self, world: &mut World, index: usize, own: &mut Candidacy, claim: Claim) {
         let number = self.number();
         own.asked = number;
-        let (voter, timeout) = (own.voter, own.campaign.answer_timeout().min(self.lease));
+        let voter = own.voter;
+        let timeout = own.campaign.answer_timeout().min(self.lease);
         let problem = Err(ArbiterError::Unreachable("timeout".to_owned()));
         let late = SeatContent::Answer { number, answer: problem };
         deliver(world, timeout, SeatMessage { to: index, from: index, content: late });
@@ -192,7 +194,8 @@ impl Seats {
         } else if now.since(voter.heard.max(voter.last_election))
             > ELECTION_TIMEOUT * (index as u32 + 1)
         {
-            (voter.term, voter.last_election) = (voter.term + 1, now);
+            voter.term += 1;
+            voter.last_election = now;
             let vote = SeatContent::Vote { term: voter.term };
             post_to_voters(world, index, &vote);
         }
@@ -200,7 +203,8 @@ impl Seats {
 
     /// Sends an `Append` to the other voters, if voter `index` is the Raft leader.
     fn append(&mut self, world: &mut World, index: usize, reason: AppendReason) {
-        let (number, voter) = (self.number(), &mut self.voters[index]);
+        let number = self.number();
+        let voter = &mut self.voters[index];
         if let Some(leads) = &mut voter.leads {
             leads.waiting.insert(number);
             let append = SeatContent::Append { term: voter.term, number, reason };
@@ -235,16 +239,20 @@ impl Seats {
             }
             SeatContent::Append { term, number, reason } => {
                 if term >= voter.term {
-                    (voter.term, voter.heard, voter.leads) = (term, now, None);
+                    voter.term = term;
+                    voter.heard = now;
+                    voter.leads = None;
                     if let AppendReason::Grant(ask, replaces) = &reason {
                         self.grant(term, ask, *replaces);
                     }
                 }
-                let (term, seat) = (self.voters[to].term, self.seat.clone());
+                let term = self.voters[to].term;
+                let seat = self.seat.clone();
                 post(world, to, from, SeatContent::Appended { term, number, reason, seat });
             }
             SeatContent::Appended { term, .. } if term > voter.term => {
-                (voter.term, voter.leads) = (term, None);
+                voter.term = term;
+                voter.leads = None;
             }
             SeatContent::Appended { term, number, reason, seat } => {
                 let Some(leads) = voter.leads.as_mut().filter(|_| term == voter.term) else {
@@ -271,7 +279,8 @@ impl Seats {
                 if term == voter.term && voter.leads.is_none() && term > self.term {
                     let heard = voter.heard.max(now - silence);
                     let heard = if self.forgets_renewals { Time::ZERO } else { heard };
-                    let (desk, waiting) = (Desk::new(heard), BTreeSet::new());
+                    let desk = Desk::new(heard);
+                    let waiting = BTreeSet::new();
                     voter.leads =
                         Some(RaftLeader { desk, applied: None, next_heartbeat: now, waiting });
                     self.term = term;

@@ -165,7 +165,8 @@ impl<T> EventQueue<T> {
             self.occupied &= !(1 << level);
         }
         while let Some(entry) = self.entries.get_mut(index) {
-            let (at, next) = (entry.at, entry.next);
+            let at = entry.at;
+            let next = entry.next;
             entry.next = NONE;
             self.append(index, at);
             index = next;

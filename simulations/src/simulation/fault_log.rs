@@ -119,13 +119,15 @@ impl FaultLog {
             judged && over(fault) && self.messages_hit(world, *number) == 0
         };
         let describe = |(number, fault): (usize, &Fault)| {
-            let (kind, at) = (fault.kind(), Time::ZERO + fault.at());
+            let kind = fault.kind();
+            let at = Time::ZERO + fault.at();
             let path = world.scenario.fault_path("faults", number);
             format!("{path}, a {kind} from {at} on, did nothing to any message")
         };
         let extra = self.extra_faults(world).filter_map(|(index, fault, messages)| {
             let over = world.now >= Time::ZERO + fault.until.unwrap_or(world.scenario.duration);
-            let (kind, at) = (fault.kind.as_str(), Time::ZERO + fault.at);
+            let kind = fault.kind.as_str();
+            let at = Time::ZERO + fault.at;
             (over && messages == 0).then(|| {
                 let path = world.scenario.fault_path("extra_faults", index);
                 format!("{path}, a {kind} from {at} on, did nothing to any message")

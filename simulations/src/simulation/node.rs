@@ -87,8 +87,11 @@ pub(crate) struct Running {
 
 impl Running {
     pub(crate) fn new(engine: Engine, process: usize, clock: ProcessClock, now: Time) -> Running {
-        let (wake, inspection, sync) = (None, now, 0);
-        let (backs_off, leaving) = (false, false);
+        let wake = None;
+        let inspection = now;
+        let sync = 0;
+        let backs_off = false;
+        let leaving = false;
         Running {
             engine,
             process,

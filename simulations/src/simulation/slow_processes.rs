@@ -141,7 +141,8 @@ impl Slowness {
             Action::Call(call) => call.segments(),
             _ => 1,
         };
-        let (period, quota) = (SCHEDULER_PERIOD_US, self.quota_us);
+        let period = SCHEDULER_PERIOD_US;
+        let quota = self.quota_us;
         let (periods, into) = (now.as_micros() / period, now.as_micros() % period);
         // Processor time since the start of the simulation.
         let work = (periods * quota + into.min(quota)).saturating_add(self.work_us * segments);

@@ -43,7 +43,8 @@ impl Stores {
         // The highest `member_bytes` that a node allows, for scenarios with much data.
         let limits = Limits { datagram_bytes, member_bytes: 16 << 20, ..Limits::default() };
         let seed = derive(world.seed, "store", running.process as u64);
-        let (now, own) = (running.clock.local(world.now), running.engine.table().own_life());
+        let now = running.clock.local(world.now);
+        let own = running.engine.table().own_life();
         let mut store = Store::new(now, &node.name, own.instance, limits, seed);
         // All wall clocks are right here: writes from more than an hour ahead would be refused.
         store.set_unix_time(now, EPOCH_MS + world.now.as_millis());
@@ -91,8 +92,8 @@ impl Stores {
     fn ask(&mut self, world: &mut World, node: usize, peer: MemberId, message: &Message) {
         let Some(running) = world.nodes[node].running.as_ref() else { return };
         let address = running.engine.table().get(peer).map(|record| record.attributes.address);
-        let (caller, other) =
-            (running.process, address.and_then(|address| world.owner_of(address)));
+        let caller = running.process;
+        let other = address.and_then(|address| world.owner_of(address));
         self.calls += 1;
         let number = self.calls;
         let request = Bytes::from(encode_store_message(message));
@@ -191,11 +192,13 @@ pub(crate) fn write_keys(
 ) -> Option<Result<(), Text>> {
     let running = world.nodes[node].running.as_mut()?;
     let store = running.store.as_mut()?;
-    let (now, mut batch) = (running.clock.local(world.now), Batch::default());
+    let now = running.clock.local(world.now);
+    let mut batch = Batch::default();
     let mut value = [number, node as u64].map(u64::to_le_bytes).concat();
     value.resize(write.bytes, 0);
     let value = Some(Bytes::from(value)).filter(|_| !write.delete);
-    let (keys, first) = (write.keys as u64, (number - 1) * write.batch as u64);
+    let keys = write.keys as u64;
+    let first = (number - 1) * write.batch as u64;
     let map = MapName { name: "shared".into(), lifetime_s: 0 };
 
     let mut written = Ok(());

@@ -183,7 +183,9 @@ impl Streams {
 
     fn accept(&mut self, world: &mut World, stream: u64) {
         let Some(wanted) = self.open.get(&stream) else { return };
-        let (to, opener, node) = (wanted.to, wanted.ends[OPENER].node, wanted.ends[ACCEPTOR].node);
+        let to = wanted.to;
+        let opener = wanted.ends[OPENER].node;
+        let node = wanted.ends[ACCEPTOR].node;
         let source = world.translations.source(world.now, opener, node, Protocol::Tcp);
         let mut from = source.address(world.nodes[opener].address);
         from.set_port(EPHEMERAL_FIRST + (stream % EPHEMERAL_COUNT) as u16);

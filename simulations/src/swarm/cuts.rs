@@ -16,7 +16,8 @@ pub(super) fn is_drawn_by(seed: u64) -> bool {
 
 /// The cuts last for at least 40 s, which is enough for a link test. In a third of the scenarios they are one-way.
 pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
-    let (nodes, groups) = (scenario.nodes, scenario.nodes.min(GROUPS_MAX));
+    let nodes = scenario.nodes;
+    let groups = scenario.nodes.min(GROUPS_MAX);
     let members = |group: usize| (group..nodes).step_by(groups).map(|node| format!("n{node}"));
     let at = Duration::from_millis((QUIET_S * 1_000 + generator.below(20_000)) as u64);
     let until = Some(Duration::from_secs(END_S as u64));

@@ -61,9 +61,10 @@ impl Generator {
     /// Most faults begin soon after an earlier fault began or ended, and affect the same nodes, so that they test
     /// short-lived states.
     pub(super) fn fault(&mut self, text: &str, from: usize, end: usize) -> String {
-        let (anywhere, related) = (from + self.below(end - from), self.below(4) > 0);
-        let (earlier, delay) =
-            (self.below(self.earlier.len()), DELAYS_MS[self.below(DELAYS_MS.len())]);
+        let anywhere = from + self.below(end - from);
+        let related = self.below(4) > 0;
+        let earlier = self.below(self.earlier.len());
+        let delay = DELAYS_MS[self.below(DELAYS_MS.len())];
         let earlier = self.earlier.get(earlier).filter(|_| related).cloned();
         let (at, near) = earlier.map_or((anywhere, Vec::new()), |(at, near)| (at + delay, near));
 

@@ -18,10 +18,12 @@ pub(super) fn repeat(scenario: &mut Scenario, generator: &mut Generator, after: 
     let first = generator.below(scenario.nodes);
     let last = if generator.below(3) == 0 { scenario.nodes - 1 } else { first };
     let nodes: Vec<String> = (first..=last).map(|node| format!("n{node}")).collect();
-    let (kind, mut at) = (generator.below(4), after + tenth * 40);
+    let kind = generator.below(4);
+    let mut at = after + tenth * 40;
     for _ in 0..2 + generator.below(4) {
         let end = at + tenth * (8 + generator.below(30) as u32);
-        let (until, nodes) = (Some(end), nodes.clone());
+        let until = Some(end);
+        let nodes = nodes.clone();
         scenario.faults.push(match kind {
             0 => Fault::Cut { at, until, from: Some(nodes), to: None },
             1 => Fault::Cut { at, until, from: None, to: Some(nodes) },

@@ -25,7 +25,9 @@ struct Line(u64);
 pub(super) fn line_ns(bytes: usize) -> f64 {
     let count = (bytes.min(BYTES_MAX) / size_of::<Line>()).max(1) as u64;
     let lines: Vec<Line> = (0..count).map(Line).collect();
-    let (mut place, mut sum, mut reads) = (1_u64, 0_u64, 0_u64);
+    let mut place = 1_u64;
+    let mut sum = 0_u64;
+    let mut reads = 0_u64;
     let began = Stopwatch::start();
     while began.wall.elapsed() < LEAST {
         for _ in 0..READS {

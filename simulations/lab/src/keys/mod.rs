@@ -50,7 +50,8 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             continue;
         }
         output::note(&format!("measuring {name}"));
-        let (seed, begun) = (args.seed, Instant::now());
+        let seed = args.seed;
+        let begun = Instant::now();
         let failed = |why: &dyn Display| Failure::Unmet(format!("{name}: {why}"));
         let mut figures = measurement.run(seed).map_err(|why| failed(&why))?;
         if measurement == KeysMeasurement::Newcomer {

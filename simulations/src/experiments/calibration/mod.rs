@@ -209,7 +209,8 @@ pub fn scenario(experiment: Experiment, cell: Cell, tuning: Tuning, model: Model
         Experiment::Threshold => (freeze(at + lasts, None), LASTS),
         Experiment::Interval => (freeze(at + LASTS, Some(lasts)), LASTS + lasts + open),
         Experiment::Crash => {
-            let (nodes, random) = (Vec::new(), concurrent);
+            let nodes = Vec::new();
+            let random = concurrent;
             (Fault::Crash { at, nodes, random, silent: true }, LASTS / 4)
         }
     };

@@ -40,7 +40,8 @@ pub struct Quantiles {
 impl Quantiles {
     /// By nearest rank; `None` without samples.
     fn of(samples: &[f64]) -> Option<Quantiles> {
-        let (samples, sorted) = (samples.len(), sorted(samples.iter().copied()));
+        let sorted = sorted(samples.iter().copied());
+        let samples = samples.len();
         let at = |share: f64| reached(&sorted, share, samples);
         Some(Quantiles { samples, median: at(0.5)?, p99: at(0.99)?, p999: at(0.999)? })
     }

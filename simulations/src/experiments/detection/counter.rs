@@ -97,7 +97,8 @@ impl DetectionCounter {
         let ObservedEvent { at, observer, kind, .. } = *event;
         let process = event.life.and_then(|life| truth.instance(life.instance));
         let Some(subject) = process.filter(|_| at >= self.begins) else { return };
-        let (node, dead) = (subject.node, subject.ended.is_some());
+        let node = subject.node;
+        let dead = subject.ended.is_some();
 
         let failed = match kind {
             EventKind::Failed => true,

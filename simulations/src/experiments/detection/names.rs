@@ -48,7 +48,8 @@ impl DetectionMeasurement {
 
     /// Its name: the incident and its parameters.
     pub fn name(&self) -> String {
-        let (kind, nodes) = (self.kind.as_str(), self.nodes);
+        let kind = self.kind.as_str();
+        let nodes = self.nodes;
         match self.kind {
             Incident::Crash(victims)
             | Incident::Freeze(victims)

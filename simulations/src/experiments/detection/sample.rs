@@ -51,7 +51,8 @@ pub(super) enum Aggregate {
 impl Sample {
     /// A sample with the traffic of a simulation, and nothing else yet.
     pub(super) fn sent(simulation: &Simulation, sent: &SentTraffic) -> Sample {
-        let (nodes, running) = (&sent.nodes, engines(simulation).count());
+        let nodes = &sent.nodes;
+        let running = engines(simulation).count();
         Sample {
             messages: nodes.iter().map(|node| node.datagrams + node.frames).sum(),
             wire_bytes: nodes.iter().map(|node| node.wire_bytes()).sum(),

@@ -122,7 +122,9 @@ impl DetectionMeasurement {
                 (vec![partition(at, 10 * MINUTE, 1, Some(each))], 10 * MINUTE)
             }
             Incident::Deaf => {
-                let (from, to, until) = (None, Some(labels(0..1)), Some(at + 10 * MINUTE));
+                let from = None;
+                let to = Some(labels(0..1));
+                let until = Some(at + 10 * MINUTE);
                 (vec![Fault::Cut { at, until, from, to }], 10 * MINUTE)
             }
             Incident::Loss(percent) => {
@@ -147,7 +149,8 @@ impl DetectionMeasurement {
         let crashes = MOST_CRASHES.min(self.nodes / 3);
         let mut nodes: Vec<usize> = (0..self.nodes).collect();
         rng.shuffle(&mut nodes);
-        let (mut at, mut faults) = (BEGINS, Vec::new());
+        let mut at = BEGINS;
+        let mut faults = Vec::new();
         for number in nodes.into_iter().take(crashes) {
             let crash = at + random_part(PERIOD, &mut rng);
             let Targets { nodes, random } = node(number);
@@ -195,7 +198,8 @@ fn loss(
 
 /// Cuts off the first `side` nodes; with `flaps`, alternately cut off and connected for that long.
 fn partition(at: Duration, lasts: Duration, side: usize, flaps: Option<Duration>) -> Fault {
-    let (until, sides) = (Some(at + lasts), vec![labels(0..side)]);
+    let until = Some(at + lasts);
+    let sides = vec![labels(0..side)];
     let open = flaps.unwrap_or_default();
     Fault::Partition(PartitionFault { at, until, sides, random: 0, cut: flaps, open })
 }

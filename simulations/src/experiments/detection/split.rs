@@ -31,8 +31,9 @@ pub(super) fn watch(simulation: &mut Simulation, ends: Time) -> Split {
     };
     let mut phases = Vec::new();
     while simulation.now() < ends {
-        let (begun, parted, before) =
-            (simulation.now(), is_parted(simulation), accused(simulation));
+        let begun = simulation.now();
+        let parted = is_parted(simulation);
+        let before = accused(simulation);
         let mut right_s = None;
         while simulation.now() < ends && is_parted(simulation) == parted {
             simulation.run_for(STEP.min(ends.since(simulation.now())));

@@ -35,7 +35,8 @@ pub(super) fn measure_map(nodes: usize, seed: u64) -> Result<Vec<KeysFigure>, Sc
 
 /// Lets random nodes write, one after another. Returns how many copies of a change each node gets.
 fn change(simulation: &mut Simulation, write: &WriteFault, seed: u64) -> KeysFigure {
-    let (nodes, mut random) = (simulation.len(), Random::new(seed, "keys change"));
+    let nodes = simulation.len();
+    let mut random = Random::new(seed, "keys change");
     let before = key_metrics(simulation)["keys_changes_sent"];
     for number in 2..2 + CHANGES {
         simulation.write_keys(random.below(nodes), write, number);

@@ -54,7 +54,8 @@ fn play(nodes: usize, changes_per_s: u32, seed: u64) -> Result<Run, ScenarioErro
     }
     simulation.run_for(settling_time(nodes));
 
-    let (mut number, mut killed) = (KEYS as u64, Vec::new());
+    let mut number = KEYS as u64;
+    let mut killed = Vec::new();
     // A fifth of the nodes fail, one after another.
     for victim in 0..nodes / 5 {
         write_for(&mut simulation, victim..nodes, changes_per_s, GAP, &mut number);

@@ -17,7 +17,8 @@ pub(super) fn measure(
     let keys = bytes / nodes / (KEY_BYTES + VALUE_BYTES);
     let mut simulation = cluster_with_keys(cluster_of(nodes), keys, seed)?;
     simulation.run_for(settling_time(nodes));
-    let (all, sending) = (keys_sum(&simulation, 0), TrafficMeter::begin(&simulation));
+    let all = keys_sum(&simulation, 0);
+    let sending = TrafficMeter::begin(&simulation);
     let newcomer = simulation.add_and_start();
     let took = run_until(&mut simulation, STEP, SECOND * 60, |simulation| {
         keys_sum(simulation, newcomer) == all

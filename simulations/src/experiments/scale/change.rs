@@ -26,7 +26,8 @@ pub(super) fn measure(size: usize, loss: f64, seed: u64) -> Measured {
 
     simulation.watch_changes();
     let sending = TrafficMeter::begin(&simulation);
-    let (mut rng, change) = (Random::new(seed, "scale change"), new_tag());
+    let mut rng = Random::new(seed, "scale change");
+    let change = new_tag();
     let changes = if size > 2_000 { 2 } else { 5 };
     for number in 1..=changes {
         simulation.change_attributes(rng.below(size), &change, number);

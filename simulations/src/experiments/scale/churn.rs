@@ -24,8 +24,10 @@ pub(super) fn measure(size: usize, rate: u32, seed: u64) -> Measured {
     let mut simulation = settled_cluster(cluster_of(size), settling_time(size), seed)?;
     simulation.watch_changes();
 
-    let (begun, sending) = (simulation.now(), TrafficMeter::begin(&simulation));
-    let (mut rng, change) = (Random::new(seed, "scale churn"), new_tag());
+    let begun = simulation.now();
+    let sending = TrafficMeter::begin(&simulation);
+    let mut rng = Random::new(seed, "scale churn");
+    let change = new_tag();
     let changes = LASTS_S * u64::from(rate);
     let (mut samples, mut views, mut tables) = (0_u32, 0_u32, 0_u32);
     let mut next_sample = begun + STEP;

@@ -30,7 +30,8 @@ pub(super) fn measure(size: usize, seed: u64) -> Measured {
     let parted = parted.filter(|right| *right).count() as f64 / size as f64;
 
     simulation.heal();
-    let (healed, sending) = (simulation.now(), TrafficMeter::begin(&simulation));
+    let healed = simulation.now();
+    let sending = TrafficMeter::begin(&simulation);
     let views = run_until(&mut simulation, STEP, LONGEST_WAIT, |simulation| {
         all_know(simulation, size) && all_equal(simulation, view)
     });

@@ -20,7 +20,8 @@ pub(super) fn measure(size: usize, seed: u64) -> Measured {
     // Stop right before it joins.
     let mut simulation = settled_cluster(scenario, at - Duration::from_micros(1), seed)?;
 
-    let (newcomer, sending) = (size - 1, TrafficMeter::begin(&simulation));
+    let newcomer = size - 1;
+    let sending = TrafficMeter::begin(&simulation);
     let mut knows_all = None;
     let mut known_by = vec![None; size];
     let begun = simulation.now();

@@ -117,7 +117,8 @@ impl ScaleMeasurement {
 
     /// Its name: the kind, the size and other parameters.
     pub fn name(&self) -> String {
-        let (kind, size) = (self.kind.as_str(), self.size);
+        let kind = self.kind.as_str();
+        let size = self.size;
         match self.kind {
             ScaleKind::Churn(rate) => format!("{kind}-{rate}-{size}"),
             ScaleKind::Change(percent) if percent > 0 => format!("{kind}-{size}-loss-{percent}"),

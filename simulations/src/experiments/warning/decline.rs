@@ -101,7 +101,9 @@ impl Decline {
                 }
                 Decline::GrowingPauses => {}
                 Decline::DyingLink => {
-                    let (until, nodes, rate) = (Some(until), nodes.clone(), share);
+                    let until = Some(until);
+                    let nodes = nodes.clone();
+                    let rate = share;
                     let loss = RateFault { at, until, nodes, rate, ..RateFault::default() };
                     faults.push(Fault::Loss(loss));
                 }

@@ -24,7 +24,8 @@ impl ObserverHistory {
         observer_history.history.started(EPOCH_MS);
         for Process { node, instance, .. } in known.iter().filter(|one| one.node != observer) {
             let Ok(name) = Name::new(&format!("n{node}")) else { continue };
-            let (id, joined) = (name.id(), What::Joined);
+            let id = name.id();
+            let joined = What::Joined;
             observer_history.history.record(EPOCH_MS, id, &name, Some(*instance), joined);
             observer_history.names.insert(id, name);
         }

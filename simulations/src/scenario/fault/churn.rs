@@ -54,7 +54,8 @@ impl ChurnFault {
     /// Joins, leaves, crashes and restarts in equal shares, with one node down at a time.
     pub fn new(at: Duration, until: Duration, interval: Duration) -> ChurnFault {
         let (join, leave, crash, restart) = (1, 1, 1, 1);
-        let (most_down, nodes) = (1, Vec::new());
+        let most_down = 1;
+        let nodes = Vec::new();
         ChurnFault { at, until, interval, join, leave, crash, restart, most_down, nodes }
     }
 

@@ -82,7 +82,8 @@ impl FreezeFault {
     /// One freeze from `at` to `until`, timers included.
     pub fn new(at: Duration, until: Duration, targets: Targets) -> FreezeFault {
         let Targets { nodes, random } = targets;
-        let (timers, open) = (FrozenTimers::Stopped, Duration::ZERO);
+        let timers = FrozenTimers::Stopped;
+        let open = Duration::ZERO;
         FreezeFault { at, until, nodes, random, timers, drain: drain(), frozen: None, open }
     }
 }

@@ -45,7 +45,8 @@ impl Simulation {
             marks.datagram_received(running.engine.config().cluster, running.process, bytes);
         }
 
-        let (now, from) = (running.clock.local(self.world.now), source.address(address(*from)));
+        let now = running.clock.local(self.world.now);
+        let from = source.address(address(*from));
         if *corrupt {
             // Due timers go first, so that all later changes come from the datagram.
             running.engine.tick(now);
@@ -88,7 +89,8 @@ impl Simulation {
                 let observed =
                     ObservedEvent::of(&event, &running.engine, now, node, running.process);
                 self.world.recorder.event(now, node, &event);
-                let (truth, table) = (&self.world.ground_truth, running.engine.table());
+                let truth = &self.world.ground_truth;
+                let table = running.engine.table();
                 self.world.recorder.attributes_seen(truth, &observed, table);
 
                 self.world.checkers.false_failures.judge_verdict(truth, &observed, &running.engine);
@@ -182,7 +184,8 @@ impl Simulation {
             self.world.network.datagram_fate(node, owner.unwrap_or(usize::MAX), sealed.len());
         let nobody = Fate::Drop(DropReason::NobodyThere);
         let fate = owner.map_or(nobody, |owner| {
-            let (now, links) = (self.world.now, &mut self.world.network.bottlenecks);
+            let now = self.world.now;
+            let links = &mut self.world.network.bottlenecks;
             let fate = fate.and_then(|| links.datagram_fate(now, node, owner, sealed.len()));
             self.pass_firewalls(node, owner, fate)
         });
@@ -217,7 +220,8 @@ impl Simulation {
 
     /// The fate of a datagram after the firewalls of its sender and its receiver.
     fn pass_firewalls(&mut self, from: usize, to: usize, fate: Fate) -> Fate {
-        let (now, firewalls) = (self.world.now, &mut self.world.network.firewalls);
+        let now = self.world.now;
+        let firewalls = &mut self.world.network.firewalls;
         firewalls.passed(now, from, to);
         if matches!(fate, Fate::Drop(_)) {
             return fate;

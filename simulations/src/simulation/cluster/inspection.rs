@@ -105,7 +105,8 @@ impl Simulation {
 
     /// Samples views, keys and majorities for their checkers, and queues the next sample.
     pub(super) fn sample(&mut self) {
-        let (now, period) = (self.world.now, self.world.config.period);
+        let now = self.world.now;
+        let period = self.world.config.period;
         let next = now + period / SAMPLES_PER_PERIOD;
         let delay_max = self.world.checkers.harms.negligible.round_trip;
         if self.world.network.bottlenecks.sample(now, delay_max, period * OVERLOAD_PERIODS) {
@@ -124,7 +125,8 @@ impl Simulation {
             .map(|at| Time::ZERO + at)
             .is_some_and(|at| now < at && at <= next)
         {
-            let (problem, views) = (view_disagreement(&self.world), judged_views(&self.world));
+            let problem = view_disagreement(&self.world);
+            let views = judged_views(&self.world);
             self.world.checkers.convergence.calm_begins(
                 &self.world.ground_truth,
                 now,

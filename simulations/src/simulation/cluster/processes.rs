@@ -68,7 +68,8 @@ impl Simulation {
 
     /// Starts a process on a node without one, but sends nothing yet. Returns whether it did.
     pub(super) fn boot(&mut self, index: usize) -> bool {
-        let (now, probe_phase) = (self.world.now, self.world.probe_phase());
+        let now = self.world.now;
+        let probe_phase = self.world.probe_phase();
         let Some(node) = self.world.nodes.get_mut(index).filter(|node| node.running.is_none())
         else {
             return false;

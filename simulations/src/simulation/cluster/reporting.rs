@@ -20,7 +20,8 @@ const SAMPLES_PER_PERIOD: u32 = 20;
 impl Simulation {
     /// The report of the run so far.
     pub fn report(&mut self) -> Report {
-        let (problem, views) = (view_disagreement(&self.world), judged_views(&self.world));
+        let problem = view_disagreement(&self.world);
+        let views = judged_views(&self.world);
         self.world.checkers.convergence.ends(self.world.now, problem, views);
         let keys = self
             .view_sampler
@@ -78,7 +79,8 @@ impl Simulation {
     pub(super) fn final_report(mut self) -> Report {
         let mut convergence = self.world.checkers.convergence.clone();
         let mut report = self.report();
-        let (end, grace) = (self.world.now, self.world.config.period * GRACE_PERIODS);
+        let end = self.world.now;
+        let grace = self.world.config.period * GRACE_PERIODS;
         if !self.members_agree || view_disagreement(&self.world).is_none() {
             return report;
         }

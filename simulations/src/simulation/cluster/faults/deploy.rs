@@ -17,7 +17,9 @@ impl Simulation {
         mut left: VecDeque<usize>,
     ) {
         let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) else { return };
-        let ([down_for, wait], memory, now) = (fault.deploy_times(), fault.memory, self.world.now);
+        let [down_for, wait] = fault.deploy_times();
+        let memory = fault.memory;
+        let now = self.world.now;
 
         if let Some(node) = down {
             if self.world.nodes[node].running.as_ref().is_some_and(|running| running.leaving) {

@@ -71,7 +71,8 @@ impl Simulation {
         if took_effect {
             self.fault_log.took_effect();
         } else {
-            let (kind, at) = (fault.kind(), self.world.now);
+            let kind = fault.kind();
+            let at = self.world.now;
             let path = self.world.scenario.fault_path("faults", number);
             self.fault_log.had_no_effect(format!("{path}, a {kind} at {at}, affected no node"));
         }

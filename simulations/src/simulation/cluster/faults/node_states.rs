@@ -29,7 +29,8 @@ impl Simulation {
             return vec![if left { "left" } else { "crashed" }];
         };
 
-        let (own, standing) = (running.engine.table(), running.engine.standing());
+        let own = running.engine.table();
+        let standing = running.engine.standing();
         let shown = |status| {
             let claims = tables.values().filter_map(|table| Some(table.get(own.own_id())?.claim));
             let mut of_it = claims.filter(|claim| claim.life() == own.own_life());

@@ -93,7 +93,8 @@ impl Simulation {
         let own = running.engine.table();
         self.world.recorder.changed(self.world.now, own.own_id(), own.own_attributes().version);
         if own.own_attributes().tags != tags_before {
-            let (truth, version) = (&self.world.ground_truth, own.own_attributes().version);
+            let truth = &self.world.ground_truth;
+            let version = own.own_attributes().version;
             self.world.recorder.tags_changed(truth, self.world.now, running.process, version);
         }
 

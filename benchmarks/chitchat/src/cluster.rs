@@ -140,6 +140,7 @@ struct Busy {
 async fn write_steadily(cluster: &mut Cluster) -> Result<Busy> {
     let nodes = cluster.nodes;
     let value = |round: u16, node: u16| changed_value(CHANGES_MAX + round * nodes + node);
+
     let (start, bytes, processor) =
         (Instant::now(), usage::network_bytes()?, cluster.processor_time()?);
     let (mut turns, mut timed) = (interval(BUSY_ROUND / u32::from(nodes)), Vec::new());
@@ -152,9 +153,11 @@ async fn write_steadily(cluster: &mut Cluster) -> Result<Busy> {
             cluster.write(node, BUSY_KEYS.min(cluster.keys), &value(round, node)).await?;
         }
     }
+
     let node_seconds = start.elapsed().as_secs_f64() * f64::from(nodes);
     let bytes = usage::network_bytes()? - bytes;
     let processor = cluster.processor_time()?.saturating_sub(processor);
+
     for node in 0..nodes {
         cluster.wait_for(&value(BUSY_ROUNDS - 1, node), nodes.into()).await?;
     }
@@ -167,6 +170,7 @@ async fn write_steadily(cluster: &mut Cluster) -> Result<Busy> {
         let last = (0..usize::from(nodes)).filter_map(seen_by).max().context("a write was lost")?;
         Ok(last.saturating_sub(written).as_secs_f64())
     });
+
     Ok(Busy {
         seconds: seconds.collect::<Result<_>>()?,
         bytes_per_node_second: bytes as f64 / node_seconds,

@@ -73,6 +73,7 @@ pub async fn run(settings: Settings) -> Result<()> {
     let keys = (0..keys).map(|number| (key(number), value(number))).collect();
     let member = Member::start(settings.library, settings.number, keys).await?;
     let writer = member.clone();
+
     // Only new nodes are timed.
     let pause = Duration::from_millis(if settings.number < settings.nodes { 250 } else { 5 });
     tokio::spawn(async move {
@@ -85,6 +86,7 @@ pub async fn run(settings: Settings) -> Result<()> {
         }
         report(COMPLETE);
     });
+
     let mut lines = BufReader::new(stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let (count, marker) = line.split_once(' ').context("the line has no count")?;
@@ -134,11 +136,13 @@ impl Member {
             Library::Headcount => {
                 let builder = Node::builder("benchmark").name(name).bind(address(number));
                 let node = builder.seeds(seeds).start().await?;
+
                 let mut batch = Batch::default();
                 for (key, value) in keys {
                     batch.set(key, value);
                 }
                 node.store().write(batch)?;
+
                 let mut changes = node.store().watch(&key(0));
                 tokio::spawn(async move {
                     while let Some(change) = changes.next().await {
@@ -152,6 +156,7 @@ impl Member {
             Library::ChitchatV0 => ProtocolVersion::V0,
             Library::ChitchatV1 => ProtocolVersion::V1,
         };
+
         // Its documentation recommends the start time as the generation.
         let generation = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
         let config = ChitchatConfig {
@@ -167,6 +172,7 @@ impl Member {
             protocol_version,
         };
         let handle = spawn_chitchat(config, keys, &UdpTransport).await?;
+
         let report = |chitchat: &mut Chitchat| {
             chitchat.subscribe_event(key(0), |event| report_change(event.value)).forever();
         };

@@ -94,6 +94,7 @@ impl History {
             .iter()
             .filter_map(|(id, member)| self.reliability(*id, member, now_ms))
             .collect();
+
         let mut cluster = ClusterReliability {
             members: members.len(),
             totals: self.dropped,
@@ -114,6 +115,7 @@ impl History {
             }
         }
         cluster.availability_mean = (count > 0).then(|| sum / f64::from(count));
+
         sort_by(&mut members, |a, b| {
             let availability = |r: &Reliability| r.totals.availability().unwrap_or(1.0);
             let failures = b.totals.failures.cmp(&a.totals.failures);

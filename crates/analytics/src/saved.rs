@@ -166,6 +166,7 @@ impl SavedMember {
             returned_ms: self.returned_ms,
             suspected: self.suspected,
         };
+
         let mut events = VecDeque::with_capacity(self.events.len());
         let mut last = self.at_ms;
         for (at_ms, what, process, watched_ms, in_gap) in &self.events {
@@ -181,6 +182,7 @@ impl SavedMember {
                 in_gap: *in_gap,
             });
         }
+
         Ok(MemberHistory::restored(name, folded, events))
     }
 }

@@ -83,6 +83,7 @@ where
     let mut next_call = tokio::time::interval(voters.heartbeat);
     let give_up = tokio::time::sleep(limit);
     tokio::pin!(give_up);
+
     loop {
         tokio::select! {
             _ = next_call.tick(), if !idle.is_empty() => {
@@ -108,6 +109,7 @@ where
             () = &mut give_up => break,
         }
     }
+
     Err(match no_majority {
         Some(found) if found.is_empty() => {
             ArbiterError::NoMajority("they have not agreed on a leader yet".to_owned())

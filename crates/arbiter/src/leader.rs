@@ -78,6 +78,7 @@ impl<N: Network> SharedState<N> {
             let decided = self.decide(&claim.group, |clerk, now, it| clerk.claim(now, claim, it));
             let Decided { step, term, replaces } = decided.await?;
             let Step::Grant(ledger) = step else { return Ok(reply(step, Reply::Claim)) };
+
             let last = machine.state().given_back.get(&claim.group).cloned();
             if last.as_ref() == Some(&claim.candidate) {
                 // This may be a delayed request. A grant would block the other candidates for a whole lease.
@@ -93,6 +94,7 @@ impl<N: Network> SharedState<N> {
                     return Ok(Reply::Claim(Answer::Taken { holder, token, free_in }));
                 }
             }
+
             let grant = Command::Grant {
                 group: claim.group.clone(),
                 holder: claim.candidate.clone(),
@@ -125,6 +127,7 @@ impl<N: Network> SharedState<N> {
             if self.leader_term(raft).await? != term {
                 continue;
             }
+
             let (step, replaces) = {
                 let mut clerk = self.clerk.lock().unwrap_or_else(PoisonError::into_inner);
                 if !machine.is(&self.running().machine) {
@@ -141,6 +144,7 @@ impl<N: Network> SharedState<N> {
                 let account = machine.state().account(group);
                 (ask(&mut clerk.1, self.contact.now(), &account), account.token())
             };
+
             let Step::Write(account) = step else { return Ok(Decided { step, term, replaces }) };
             let is_first = machine.state().ledgers.is_empty();
             if is_first && let Some(reason) = self.ledger_refusal().await {

@@ -36,6 +36,7 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
         if let Err(error) = voter.adapt_heartbeat().await {
             return voter.problem.set(Some(VoterProblem::Stopped(error.to_string())));
         }
+
         let limit = voter.running().heartbeat * 10;
         let hears_leader = voter.hears_leader().await.unwrap_or_default();
         // After a timeout, the next iteration tries again.
@@ -43,6 +44,7 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
         if let Ok(Err(Failure::Stopped(fatal))) = maintained {
             return voter.problem.set(Some(VoterProblem::Stopped(fatal.to_string())));
         }
+
         let leader = voter.leader().filter(|_| hears_leader);
         leaderless = if leader.is_some() { 0 } else { PROBLEM_CHECKS.min(leaderless + 1) };
         let behind = lag.check(&voter);
@@ -53,6 +55,7 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
         for name in &behind {
             silent.entry(name.clone()).or_insert_with(|| "its log is behind".to_owned());
         }
+
         // In a problem, the first semicolon begins the remedy.
         let silent = format_silent(&silent).replace("; ", ", ");
         voter.problem.set(match (leaderless, incomplete) {
@@ -64,11 +67,13 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
             _ if !behind.is_empty() => Some(VoterProblem::Behind(behind.join(", "))),
             _ => voter.short_lease(),
         });
+
         if leaderless == PROBLEM_CHECKS {
             known = None;
         } else if leader.is_some() && leader != known {
             known = leader.inspect(|(_, name)| tracing::info!("{name} leads the voters"));
         }
+
         let pause = voter.running().heartbeat * 2;
         drop(voter);
         tokio::time::sleep(pause).await;
@@ -224,12 +229,14 @@ impl<N: Network> SharedState<N> {
             self.running().raft.metrics().borrow().membership_config.membership().clone();
         let old: BTreeSet<u64> = membership.voter_ids().collect();
         let mut new = membership.get_joint_config().last().cloned().unwrap_or_default();
+
         for (id, name) in membership.nodes().filter(|(id, _)| old.contains(id)) {
             let is_learning =
                 membership.learner_ids().any(|it| membership.get_node(&it) == Some(name));
             if !is_learning && !self.peers.silent().contains_key(name) {
                 continue;
             }
+
             let Some((new_id, _)) = self.identify(name).await else { continue };
             let is_obsolete = |it: &u64| *it != new_id && membership.get_node(it) == Some(name);
             let obsolete: BTreeSet<u64> = membership.learner_ids().filter(is_obsolete).collect();
@@ -238,6 +245,7 @@ impl<N: Network> SharedState<N> {
                 let removal = ChangeMembers::RemoveNodes(obsolete);
                 raft_call(self.running().raft.change_membership(removal, false)).await?;
             }
+
             if new_id != *id {
                 if self.has_caught_up(new_id) {
                     new.remove(id);
@@ -252,6 +260,7 @@ impl<N: Network> SharedState<N> {
                 }
             }
         }
+
         if new != old {
             raft_call(self.running().raft.change_membership(new, false)).await?;
         }

@@ -56,6 +56,7 @@ impl Running {
             enable_elect: false,
             ..openraft::Config::default()
         };
+
         let machine = tokio::task::spawn_blocking(move || Machine::open(disk)).await;
         let machine = machine.map_err(io::Error::other)?.map_err(io::Error::other)?;
         let mut log = machine.log();

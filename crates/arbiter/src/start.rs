@@ -171,16 +171,19 @@ impl<N: Network> Voter<N> {
         let VoterFile { file, disk, identity, age } =
             VoterFile::open(name, &voters, directory).await?;
         let failed = |source| StartError::File { file, source };
+
         let peers = Arc::new(Peers::new(network, voters.heartbeat));
         let contact = Arc::new(Contact::new());
         let dialer = Dialer { peers: peers.clone(), contact: contact.clone() };
         let running = Running::start(identity.id, disk.clone(), dialer, voters.heartbeat);
         let running = outside_caller_span(span.clone(), running).await;
+
         let tuner = Arc::new(HeartbeatTuner::new(voters.heartbeat, disk.writes.clone()));
         for other in voters.names.iter().filter(|other| **other != identity.name) {
             let hello = Request::Hello { voters: voters.names.clone() };
             tokio::spawn(measure(Arc::downgrade(&tuner), peers.clone(), hello, other.clone()));
         }
+
         let voter = Arc::new(SharedState {
             id: identity.id,
             name: identity.name,
@@ -198,6 +201,7 @@ impl<N: Network> Voter<N> {
             node: OnceLock::new(),
             is_stopping: tokio::sync::RwLock::new(false),
         });
+
         tokio::spawn(maintain(Arc::downgrade(&voter)).instrument(span.clone()));
         tokio::spawn(measure_disk(Arc::downgrade(&voter)).instrument(span));
         Ok(Voter(voter))

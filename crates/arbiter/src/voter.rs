@@ -204,6 +204,7 @@ impl<N: Network> SharedState<N> {
             Ask::Report { report, .. } => report.stands &= !self.is_banned(&report.member),
             _ => {}
         }
+
         let limit = self.running().heartbeat * 5;
         let reply = match self.leader() {
             Some((id, _)) if id == self.id => {

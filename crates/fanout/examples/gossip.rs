@@ -90,6 +90,7 @@ async fn converge(nodes: &mut [Node], round: &mut u64, rng: &mut Rng) -> Result<
             node.gossip(now, rng).await?;
         }
         sleep(Duration::from_millis(ROUND_MS)).await;
+
         for node in nodes.iter_mut() {
             let before = node.table.version_vector();
             node.receive(now);
@@ -105,6 +106,7 @@ async fn converge(nodes: &mut [Node], round: &mut u64, rng: &mut Rng) -> Result<
                 );
             }
         }
+
         let first = nodes[0].table.version_vector();
         let are_equal = nodes.iter().all(|node| node.table.version_vector() == first);
         if are_equal && nodes[0].table.live_len() == nodes.len() {

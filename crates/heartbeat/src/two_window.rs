@@ -89,6 +89,7 @@ impl TwoWindow {
         if now <= self.last {
             return;
         }
+
         let gap = micros_between(self.last, now);
         let (short_us, long_us) = (f64::from(self.short_us), f64::from(self.long_us));
         let mut interval = f64::from(self.interval_us);
@@ -99,12 +100,14 @@ impl TwoWindow {
         let steps_min = u64::from(self.heartbeats == 1);
         let steps_of = |late: f64| ((late / interval + 1.5) as u64).max(steps_min) as f64;
         let steps = if is_next { 1.0 } else { steps_of(gap - long_us) };
+
         self.irregular =
             if is_next { self.irregular.saturating_sub(1) } else { self.irregular + 3 };
         if self.irregular >= IRREGULAR_MAX {
             self.restart(now, gap as f32);
             return;
         }
+
         let skipped = (steps - 1.0) * interval;
         let heartbeats = (self.heartbeats + 1).min(self.long);
         let mut long = long_us - gap;
@@ -118,6 +121,7 @@ impl TwoWindow {
         }
         let end_weight = if self.short == 1 { 1.0 } else { weights(heartbeats.min(self.short)).0 };
         let short = interval - (1.0 - end_weight) * (gap - short_us - skipped);
+
         (self.short_us, self.long_us) = (short as f32, long as f32);
         self.interval_us = interval as f32;
         self.last = now;

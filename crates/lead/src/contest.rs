@@ -123,11 +123,13 @@ impl<A: Arbiter> Contest<A> {
         if self.node.condition().standing == Standing::Evicted {
             return Err(ArbiterError::Refused("this member is evicted".to_owned()));
         }
+
         let mut has_resigned = false;
         if own_notice(&self.node, group).is_none() {
             has_resigned = self.let_others_go_first(group, lease).await;
             self.announce_candidate(claim, fitness)?;
         }
+
         let before = leader(&self.node, group);
         let answer = match self.arbiter.claim(claim).await? {
             Answer::Taken { token, free_in, .. } if !has_resigned => {
@@ -140,6 +142,7 @@ impl<A: Arbiter> Contest<A> {
             }
             answer => answer,
         };
+
         Ok(match answer {
             Answer::Granted(token) => self.announce_leader(claim, token),
             // The candidate should retry at once, because this function does the waiting.

@@ -83,6 +83,7 @@ pub(crate) async fn campaign_reporting<A: Arbiter>(
         problem: None,
         answered: clock.now(),
     };
+
     let token = loop {
         candidacy.step(group).await;
         if let Some(token) = candidacy.campaign.leads(clock.now()) {
@@ -93,6 +94,7 @@ pub(crate) async fn campaign_reporting<A: Arbiter>(
         }
     };
     tracing::info!(group, %token, "this member leads the group");
+
     let (sender, held) = watch::channel(candidacy.held());
     let (release, release_requested) = oneshot::channel();
     let renewing = candidacy.keep_renewing(group.to_owned(), token, sender, release_requested);

@@ -49,6 +49,7 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
             }
         },
     };
+
     let mut of_workers = Vec::new();
     for address in &seed_addresses {
         // Asked first, because the worker may exit between this and the attempt to bind.
@@ -64,11 +65,13 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
             }
         }
     }
+
     let are_literal = seeds.iter().all(|seed| seed.parse::<SocketAddr>().is_ok());
     if !of_workers.is_empty() && are_literal && options.bootstrap_expect == 0 {
         // If all seeds lead to this node after a takeover, it starts the cluster, as the first worker did.
         builder = builder.bootstrap_expect(1);
     }
+
     let mut port = *ports.start();
     loop {
         match builder.clone().bind(SocketAddr::new(ip, port)).open().await {

@@ -61,6 +61,7 @@ impl Options {
         if self.expected_size.is_some() && !self.voters.is_empty() {
             return Err(invalid("expected_size", "excludes voters; remove one of the two"));
         }
+
         let time = |name, seconds: Option<f64>| seconds.map(|it| duration(name, it)).transpose();
         let mut it = headcount::Node::builder(cluster)
             .name(&self.name)
@@ -71,6 +72,7 @@ impl Options {
             .serving(serving(&self.serving)?)
             .bootstrap_expect(self.bootstrap_expect)
             .event_buffer(self.event_buffer);
+
         // The argument defaults to true, which is no explicit request.
         it = set(it, Builder::will, (!self.will).then_some(false));
         it = set(it, Builder::ticket, self.ticket.as_deref());

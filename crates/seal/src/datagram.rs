@@ -196,6 +196,7 @@ impl Sealer {
             let plain = self.keyring.accepts_plain();
             return if plain { Ok(datagram) } else { Err(Refused::Plain) };
         }
+
         let (header, header_bytes, sealed) = Header::decode(datagram).ok_or_else(|| {
             Refused::Altered(datagram.get(2).map_or(KeyId::PLAIN, |id| KeyId::from_u8(*id)))
         })?;
@@ -206,6 +207,7 @@ impl Sealer {
             None if !self.keyring.ids().contains(key) => return Err(Refused::Key(key)),
             _ => derive(&self.keyring, key, sender).ok_or(Refused::Key(key))?,
         };
+
         let (compact, tag) = sealed.split_at(sealed.len() - TAG_BYTES);
         self.scratch.clear();
         self.scratch.extend_from_slice(compact);
@@ -219,10 +221,12 @@ impl Sealer {
                 &tag,
             )
             .map_err(|_: aead::Error| altered)?;
+
         // Only an authenticated datagram may create or change a sender's state.
         if !self.senders.record(sender, key, derived).window.accept(number) {
             return Err(Refused::Replayed);
         }
+
         let (id, instance) = sender;
         let sender = MemberId::from_u64(id).zip(Instance::from_u64(instance)).ok_or(altered)?;
         let target = Target { id: sender.0, process: Process::of(sender.0, sender.1) };

@@ -99,10 +99,12 @@ impl Watch {
         if after.is_none() && std::mem::take(&mut reported) {
             self.ready.push_back(Change::Reset { member: member.name.clone() });
         }
+
         self.seen.remove(&id);
         if !member.is_live {
             return;
         }
+
         let has_prefix = |entry: &Entry| entry.key.starts_with(&self.prefix);
         let entries = match after {
             Some(after) => member.content.changed_after(after).filter(has_prefix).collect(),
@@ -114,6 +116,7 @@ impl Watch {
             Some(value) => Some(Change::Set { member: name(), key, value }),
             None => after.map(|_| Change::Deleted { member: name(), key }),
         }));
+
         if member.content.revision() > 0 {
             let (change, revision) = (member.changed, member.content.revision());
             reported |= self.ready.len() > before;

@@ -114,10 +114,12 @@ impl<E: Clone + PartialEq> Selection<E> {
             self.retries.remove(&id);
             return;
         }
+
         let usable = self.filter.admits(member);
         let Some(endpoint) = usable.then(|| (self.endpoint_of)(member)).flatten() else {
             return self.remove_candidate(id, now);
         };
+
         let suspect = member.status() == Status::Suspect;
         if let Some(known) = self.candidates.get(&id) {
             if same_process(known.member.life(), member.life()) && known.endpoint == endpoint {
@@ -132,6 +134,7 @@ impl<E: Clone + PartialEq> Selection<E> {
             }
             self.remove_candidate(id, now);
         }
+
         let replica = Replica {
             member: member.clone(),
             endpoint,
@@ -217,6 +220,7 @@ impl<E: Clone + PartialEq> Selection<E> {
                 Some(until) => next = Some(next.map_or(until, |next| next.min(until))),
             }
         }
+
         if admitted.is_empty() {
             let penalty = |id: &MemberId| self.penalties.value(*id, now);
             // Every candidate is damped: use the one with the smallest penalty.
@@ -224,12 +228,14 @@ impl<E: Clone + PartialEq> Selection<E> {
             let best = damped.min_by(|a, b| penalty(a.0).total_cmp(&penalty(b.0)));
             admitted.extend(best.map(|(id, candidate)| (*id, candidate)));
         }
+
         let zones = admitted.iter().map(|(_, candidate)| candidate.member.zone());
         let preferred = self.filter.zones.preferred(zones);
         (self.is_in_preferred_zone, self.recheck_at) = (preferred.is_some(), next);
         if let Some(zone) = preferred {
             admitted.retain(|(_, candidate)| candidate.member.zone() == zone);
         }
+
         for (id, candidate) in &admitted {
             self.inserted.entry(*id).or_insert_with(|| Inserted::new(candidate, changes));
         }

@@ -110,6 +110,7 @@ impl Service {
         {
             return Some(Hook::Position(self.vacancy()));
         }
+
         let leader = self
             .following
             .leader
@@ -124,11 +125,13 @@ impl Service {
         {
             return Some(Hook::Follow(leader));
         }
+
         if let Some(hook) =
             self.next_demotion(now).or_else(|| self.next_check_or_position(now, None))
         {
             return Some(hook);
         }
+
         let ask_at = self.lease.campaign.next_claim()?.max(competes_at).max(self.fitness.due_at);
         let needs_fitness = !has_positions
             && self.checks.failures < UNHEALTHY_CHECKS
@@ -272,6 +275,7 @@ impl Service {
     ) -> Result<(), String> {
         let (runs, result) =
             (&mut self.position, result.and_then(|text| parse_position(now, &text)));
+
         let is_first = round != runs.round || runs.last.is_none();
         (runs.has_run, runs.round, runs.last) = (true, round, result.clone().ok());
         runs.due_at = now + self.rules.lease.min(POSITION_INTERVAL);
@@ -281,11 +285,13 @@ impl Service {
         } else {
             runs.retry = Retry::default();
         }
+
         let Measured { is_primary, .. } = result?;
         if is_first && self.checks.failures >= UNHEALTHY_CHECKS {
             // The service may have just started.
             self.checks.due_at = now;
         }
+
         if matches!(self.role, Role::Candidate { .. }) && self.lease.seat.is_none() {
             match is_primary {
                 true => {

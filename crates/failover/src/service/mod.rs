@@ -246,6 +246,7 @@ impl Service {
             }
             None => Role::Candidate { competes_at: now },
         };
+
         let leads = matches!(role, Role::Leader { .. });
         Service {
             duty: Duty::Active,
@@ -450,6 +451,7 @@ impl Service {
                     self.demotion.is_fence_next = true;
                     self.demotion.retry = Retry::default();
                 }
+
                 // The voters must know of a handover before the seat is vacant.
                 let may_release = !self.hands_over || self.reports.has_reported_handover();
                 if self.demotion.is_done && (may_release || self.is_due(now, free_at)) {
@@ -469,6 +471,7 @@ impl Service {
                 }
             }
         }
+
         self.record_seat();
     }
 

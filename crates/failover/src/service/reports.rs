@@ -98,6 +98,7 @@ impl Service {
     pub fn advised(&mut self, now: Time, advice: Result<Advice, String>) {
         let Some(sent_at) = self.reports.sent_at.take() else { return };
         self.startup_wait_until = None;
+
         let has_positions = self.rules.replication.is_some();
         let advice = match advice {
             Ok(advice) => advice,
@@ -116,10 +117,12 @@ impl Service {
                 return;
             }
         };
+
         self.problems.remove("report");
         self.reports.due_at = now + advice.report_in;
         self.change_duty(now, sent_at, &advice);
         self.release_unused_seat(now, &advice);
+
         if has_positions {
             // Gossip may name a former leader, from which the service must never replicate again.
             let leader = match &advice.outlook {
@@ -173,6 +176,7 @@ impl Service {
         let is_new = advice.outlook == Outlook::New && self.rules.replication.is_some();
         self.duty = if is_new { Duty::New } else { Duty::Active };
         (self.checks.due_at, self.position) = (now, PositionRuns::default());
+
         match self.role {
             Role::Leader { token, .. } if !is_new => {
                 let lease = self.rules.lease;

@@ -269,6 +269,7 @@ impl HeartbeatMonitor {
                 Some((HeartbeatStatus::Failed, HeartbeatChange::Failed, at))
             }
         };
+
         let reported = step.map_or(status, |(reported, ..)| reported);
         self.senders[position].reported = Some(reported);
         self.senders[position].check_at = match reported {
@@ -280,6 +281,7 @@ impl HeartbeatMonitor {
             }
             HeartbeatStatus::Failed => Time::MAX,
         };
+
         step.map(|(_, change, at)| HeartbeatEvent { id, change, at })
     }
 

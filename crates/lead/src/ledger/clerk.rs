@@ -72,9 +72,11 @@ impl Clerk {
                 None => taken(seat.as_ref(), claim.lease),
             };
         }
+
         if let Decision::Answer(answer) = self.desk.decide(now, claim, seat.as_ref()) {
             return Step::Answer(answer);
         }
+
         let (hosts, name) =
             (self.groups.entry(claim.group.clone()).or_default(), &claim.candidate.name);
         let mut next = ledger.clone();
@@ -91,6 +93,7 @@ impl Clerk {
         } else if hosts.preferred(now, ledger).is_some_and(|preferred| preferred != name) {
             return taken(None, claim.lease / RETRY_DIVISOR);
         }
+
         hosts.end_preference();
         if ledger.is_kept() {
             (next.version, next.round) = (ledger.version + 1, ledger.round + 1);
@@ -108,16 +111,19 @@ impl Clerk {
         account: &Account,
     ) -> Step<Advice> {
         self.groups.entry(group.to_owned()).or_default().record_report(now, report, account);
+
         let mut next = account.clone();
         if report.rule.is_some() {
             self.vacate_if_expired(now, group, &mut next);
         }
+
         let ledger = &mut next.ledger;
         if ledger.last_leader.as_ref() == Some(&report.member) {
             ledger.is_founding &= !report.is_active;
         } else {
             ledger.is_only_copy &= report.position.is_none();
         }
+
         match &mut next.seat {
             Some(seat) if seat.holder.name == report.member => {
                 if ledger.pause == Pause::Ending && report.pause_id == ledger.pause_id {
@@ -138,6 +144,7 @@ impl Clerk {
                 }
             }
         }
+
         if next == *account {
             Step::Answer(self.advice(now, group, report, account))
         } else {
@@ -159,6 +166,7 @@ impl Clerk {
         let hosts = self.groups.entry(group.to_owned()).or_default();
         let own = seat.as_ref().filter(|seat| seat.holder.name == report.member);
         let resumes = ledger.pause == Pause::Ending && own.is_some();
+
         let outlook = match seat {
             _ if ledger.is_new() && own.is_none_or(|seat| seat.holder.term != report.term) => {
                 Outlook::New
@@ -167,6 +175,7 @@ impl Clerk {
             Some(seat) => Outlook::Held(seat.holder.name.clone(), seat.token),
             None => Outlook::Vacant(ledger.round),
         };
+
         let is_next = match (seat, &ledger.rule) {
             (None, Some(rule)) => {
                 hosts.next_leader(now, ledger, rule).is_ok_and(|it| it.member == report.member)
@@ -174,6 +183,7 @@ impl Clerk {
             // The answer to its claim may have been lost.
             _ => own.is_some_and(|seat| seat.holder.term == report.term),
         };
+
         let is_choosing = hosts.sealed_since(ledger).is_some_and(|at| now < at + report.lease);
         let report_in = match seat {
             _ if report.rule.is_none() || ledger.pause != Pause::Off => REPORT_INTERVAL,
@@ -181,6 +191,7 @@ impl Clerk {
             None if is_choosing => ELECTION_REPORT_INTERVAL,
             None => report.lease / RETRY_DIVISOR,
         };
+
         Advice {
             outlook,
             is_next,
@@ -250,6 +261,7 @@ impl Clerk {
         if *order == Order::Pause {
             self.vacate_if_expired(now, group, account);
         }
+
         let Account { seat, ledger } = account;
         let (pause, hosts) = (ledger.pause, self.groups.get_mut(group));
         match order {
@@ -295,6 +307,7 @@ impl Clerk {
             }
             Order::AcceptLoss => ledger.accepts_loss = true,
         }
+
         account.ledger.pause_id += u64::from(account.ledger.pause != pause);
         Ok(())
     }

@@ -161,12 +161,14 @@ impl Hosts {
                 self.fresh_reports(now).filter(|it| it.is_founder && it.stands && is_named(it));
             return founders.max_by_key(|it| it.position).ok_or(Obstacle::NoFounder);
         }
+
         let is_sync = rule.sync > 0 && !ledger.accepts_loss && !ledger.is_only_copy;
         let needed = if is_sync { rule.hosts.len().saturating_sub(rule.sync) } else { 1 };
         let (sealed, preferred) = (self.sealed(now, ledger, rule), self.preferred(now, ledger));
         if sealed.len() < needed {
             return Err(Obstacle::TooFew(needed - sealed.len()));
         }
+
         // A planned switchover loses nothing. If the old leader stops reporting, it is an ordinary failover.
         let is_last_leader = |it: &&Report| ledger.last_leader.as_ref() == Some(&it.member);
         let resigned = self.fresh_reports(now).find(is_last_leader);
@@ -174,17 +176,20 @@ impl Hosts {
         if resigned.is_some_and(|it| !sealed.contains(&it)) {
             return Err(Obstacle::TooFew(self.unsealed(now, ledger, rule).len()));
         }
+
         let least = resigned.and_then(|it| it.position);
         let best = sealed.iter().copied().filter(|it| it.stands && it.position >= least);
         let best =
             best.max_by_key(|it| (it.position, preferred == Some(&it.member), Reverse(&it.member)));
         let best = best.ok_or(Obstacle::NoneStands)?;
+
         let covered = sealed.iter().filter(|it| it.position <= best.position).count();
         let is_in_grace =
             self.sealed_since(ledger).is_some_and(|at| now < at + best.lease / GRACE_DIVISOR);
         if covered < needed || is_in_grace && !is_sync && covered < sealed.len() {
             return Err(Obstacle::NoneStands);
         }
+
         let is_awaited = |host: &&String| {
             let may_come = !ledger.accepts_loss || self.is_eligible(now, host, ledger);
             preferred == Some(host)
@@ -194,6 +199,7 @@ impl Hosts {
         if is_in_grace && awaited > 0 {
             return Err(Obstacle::TooFew(awaited));
         }
+
         let Position { timeline, offset } = ledger.mark;
         let least = rule.max_lag.map(|lag| Position::new(timeline, offset.saturating_sub(lag)));
         if best.position < least && !ledger.accepts_loss { Err(Obstacle::Behind) } else { Ok(best) }

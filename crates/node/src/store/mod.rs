@@ -119,6 +119,7 @@ impl Store {
         if shared.is_ready() {
             store.set_complete();
         }
+
         Store {
             inner: Arc::new(Inner {
                 key_revision: AtomicU64::new(own_revision(&store)),

@@ -190,6 +190,7 @@ impl Store {
                 wanted.extend(self.digest_by_id(update.id()));
             }
         }
+
         if !message.symbols.is_empty() {
             match self.differing(&message.symbols) {
                 // Digests that do not fit are left to the next comparison.
@@ -197,6 +198,7 @@ impl Store {
                 None => std::mem::replace(&mut reply.message.more, true),
             };
         }
+
         for theirs in &message.held {
             self.check_digest_of_own_keys(Some(peer), theirs);
             let Some(own) = self.local_digest(theirs.item) else { continue };
@@ -207,6 +209,7 @@ impl Store {
                 wanted.extend(own.lacks(theirs).then_some(own));
                 continue;
             }
+
             let update = self.update_for(theirs);
             if own.lacks(theirs) {
                 reply.push_held(own);
@@ -220,9 +223,11 @@ impl Store {
                 reply.push(update, own);
             }
         }
+
         self.catch_up.answer_question(message, &mut reply.message);
         self.exchange.send_datagram(peer, reply.message);
         self.handle_catch_up_answer(now, peer, message);
+
         if message.more && message.held.is_empty() {
             self.pull_all(now, peer);
         } else if !wanted.is_empty() {

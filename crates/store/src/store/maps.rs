@@ -59,6 +59,7 @@ impl Store {
         let key = key.into();
         self.check_entry(&map.name, None)?;
         self.check_entry(&key, value.as_ref())?;
+
         let held = self.shared.find(map, &key);
         let after_last = held.map_or(0, |held| held.written_ms + 1);
         let written_ms = written_ms.unwrap_or_else(|| self.shared.unix_ms(now).max(after_last));
@@ -67,10 +68,12 @@ impl Store {
         let value = value.map(detached);
         // In a digest, the timestamp 0 means that there is no entry.
         let entry = SharedEntry { map: map.clone(), key, written_ms: written_ms.max(1), value };
+
         let bytes = self.shared.bytes() + entry.len() - old;
         if entry.value.is_some() && bytes > max {
             return Err(Error::Shared { bytes, max });
         }
+
         match self.merge(now, &entry) {
             Received::Refused => Err(Error::Ahead),
             Received::Applied => {

@@ -145,11 +145,13 @@ impl Store {
         if known.is_some_and(|known| (known.instance, known.is_live) == (instance, is_live)) {
             return;
         }
+
         let is_other = known.is_some_and(|known| known.instance != instance);
         if is_other {
             self.exchange.news.forget(id.as_u64());
         }
         self.exchange.set_peer(id, is_live);
+
         let is_new = known.is_none();
         if is_new || is_other && holds!(self.rules, one_process) {
             let content = self.forgotten.take(Owner { member: id, instance }).unwrap_or_default();
@@ -164,6 +166,7 @@ impl Store {
                 earlier.into_iter().for_each(|member| self.cache_forgotten(id, member));
             }
         }
+
         let change = self.last_change + 1;
         self.change(id, |member| {
             (member.instance, member.is_live, member.replaced) = (instance, is_live, change);
@@ -290,6 +293,7 @@ impl Store {
         if member.instance != instance && holds!(rules, one_process) {
             return Received::Stranger;
         }
+
         // An owner that was restored from a snapshot may have reused this revision for different content.
         let replaces = member.needs_full_state && delta.from == 0 && delta.to == before;
         if delta.to <= before && holds!(rules, revisions_rise) && !replaces {
@@ -306,6 +310,7 @@ impl Store {
         if delta.len() > max || (delta.from > 0 && member.content.bytes() > max) {
             return Received::Refused;
         }
+
         let change = self.last_change + 1;
         let applied = self.change(id, |member| {
             member.needs_full_state = !Arc::make_mut(&mut member.content).apply(delta, rules);

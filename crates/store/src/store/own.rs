@@ -198,6 +198,7 @@ impl Store {
                 sets_unreserved |= value.is_some();
             }
         }
+
         let check = |applies: bool, bytes: usize, max: usize| {
             if applies && bytes > max { Err(Error::Total { bytes, max }) } else { Ok(()) }
         };

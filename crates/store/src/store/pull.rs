@@ -173,6 +173,7 @@ impl Store {
             return;
         }
         self.exchange.pulls.next_full = now + PULL_INTERVAL;
+
         if !std::mem::replace(&mut self.exchange.pulls.has_begun, true) {
             let (exchange, mut sources) = (&mut self.exchange, Vec::new());
             // Replies are matched by peer, so a peer must not get a second request.
@@ -253,6 +254,7 @@ impl Store {
                 None => reply.message.more = true,
             }
         }
+
         request.held.iter().for_each(|theirs| self.check_digest_of_own_keys(None, theirs));
         if request.confirm {
             if !request.symbols.is_empty() {
@@ -261,6 +263,7 @@ impl Store {
             reply.push_held(self.own().held(self.own));
             reply.message.held.extend(self.lacked_entries(&request.held));
         }
+
         let theirs: BTreeMap<Item, &Held> =
             request.held.iter().map(|held| (held.item, held)).collect();
         let ids: Box<dyn Iterator<Item = u64>> = match &request.range {
@@ -292,6 +295,7 @@ impl Store {
             return;
         };
         self.exchange.pulls.sources.forget_failures(peer);
+
         let is_news = matches!(pull, Pull::Items { is_news: true, .. });
         let (mut applied, mut has_all) = (false, true);
         for update in &reply.updates {
@@ -302,6 +306,7 @@ impl Store {
             applied |= received == Received::Applied;
             has_all &= matches!(received, Received::Applied | Received::Old);
         }
+
         match pull {
             Pull::Items { ids, is_news, began } => {
                 // After a long transfer, comparisons find the rest, possibly at a faster peer.

@@ -178,11 +178,13 @@ impl Engine {
             return;
         }
         let Some(address) = self.shared.table.peer_address(peer) else { return };
+
         let is_older = older::is_older(&self.shared.table, peer);
         if is_older {
             self.meet(now, peer, None, older::is_established(heartbeat));
         }
         self.ask_better_source(now, heartbeat);
+
         let own = match self.facts.has_merged(hash) {
             true => hash,
             false => self.facts_hash_for(Some(peer)),

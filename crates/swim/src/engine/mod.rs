@@ -290,6 +290,7 @@ impl Engine {
             if matches!(ping.purpose, Purpose::Relay(..) | Purpose::Lease | Purpose::Size(_)) {
                 self.detector.expect_answer(&self.shared.at(now), ping.id);
             }
+
             match ping.purpose {
                 Purpose::Relay(sender, true) => self.shared.at(now).send_nack(sender),
                 Purpose::Size(_) => {

@@ -40,11 +40,13 @@ where
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
     let (begun, mut open) = (Instant::now(), JoinSet::new());
     let mut tally = Tally::default();
+
     loop {
         let due = ticks.tick().await;
         if due >= begun + duration {
             break;
         }
+
         tally.requests += 1;
         let answer = match timeout_at(due + TIMEOUT, service.ready()).await {
             Ok(Ok(service)) => service.call(()),
@@ -62,6 +64,7 @@ where
             (answered.map(|answer| answer.is_ok()), due.elapsed())
         });
     }
+
     while let Some(ended) = open.join_next().await {
         match ended {
             Ok((Ok(true), took)) => tally.slow += u64::from(took > SLOW),

@@ -13,12 +13,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let is_tuned = arguments.next_if_eq("--tuned").is_some();
     let arguments: Vec<String> = arguments.collect();
     let [name, port, seed] = &arguments[..] else { return Err("give NAME PORT SEED".into()) };
+
     let config = Config::lan().with_name(name).with_bind(format!("127.0.0.1:{port}").parse()?);
     let config = config.with_seeds([seed.parse()?]).with_insecure_plaintext(true);
     // All members share one IP address, so the limit per address (16) would replace the limit for all addresses.
     let config = config.with_max_inbound_streams_per_ip(64);
     let config = if is_tuned { config.with_suspicion_mult(2) } else { config };
     let cluster = Cluster::start(config).await?;
+
     let mut events = cluster.events();
     cluster.members().iter().for_each(|it| report("up", &it.name));
     tokio::spawn(async move {
@@ -34,6 +36,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     });
+
     let mut commands = commands()?;
     while let Some(command) = commands.next_line().await? {
         match command.split_once(' ') {

@@ -69,8 +69,9 @@ pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurem
     sleep(SETTLE).await;
 
     progress("measuring the idle cluster");
-    let (start, bytes, processor) =
-        (Instant::now(), usage::network_bytes()?, cluster.processor_time()?);
+    let start = Instant::now();
+    let bytes = usage::network_bytes()?;
+    let processor = cluster.processor_time()?;
     sleep(IDLE).await;
     let seconds = start.elapsed().as_secs_f64();
     let idle_bytes_per_second = (usage::network_bytes()? - bytes) as f64 / seconds;
@@ -99,7 +100,8 @@ pub async fn measure(library: Library, nodes: u16, keys: u16) -> Result<Measurem
     let (mut join_seconds, mut join_bytes) = (Vec::new(), Vec::new());
     for join in 1..=JOINS {
         sleep(JOIN_INTERVAL).await;
-        let (start, bytes) = (usage::now(), usage::network_bytes()?);
+        let start = usage::now();
+        let bytes = usage::network_bytes()?;
         cluster.start_node()?;
         let complete = cluster.wait_for(COMPLETE, (nodes + join).into()).await?;
         let bytes = (usage::network_bytes()? - bytes) as f64;
@@ -141,9 +143,11 @@ async fn write_steadily(cluster: &mut Cluster) -> Result<Busy> {
     let nodes = cluster.nodes;
     let value = |round: u16, node: u16| changed_value(CHANGES_MAX + round * nodes + node);
 
-    let (start, bytes, processor) =
-        (Instant::now(), usage::network_bytes()?, cluster.processor_time()?);
-    let (mut turns, mut timed) = (interval(BUSY_ROUND / u32::from(nodes)), Vec::new());
+    let start = Instant::now();
+    let bytes = usage::network_bytes()?;
+    let processor = cluster.processor_time()?;
+    let mut turns = interval(BUSY_ROUND / u32::from(nodes));
+    let mut timed = Vec::new();
     for round in 0..BUSY_ROUNDS {
         for node in 0..nodes {
             turns.tick().await;
@@ -199,7 +203,8 @@ struct Cluster {
 impl Cluster {
     fn new(library: Library, nodes: u16, keys: u16) -> Cluster {
         let (line_sender, lines) = mpsc::unbounded_channel();
-        let (children, reports) = (Vec::new(), BTreeMap::new());
+        let children = Vec::new();
+        let reports = BTreeMap::new();
         Cluster { library, nodes, keys, children, lines, line_sender, reports }
     }
 

@@ -99,7 +99,8 @@ impl Totals {
 
     /// Mean time between failures.
     pub fn mtbf(&self) -> Mtbf {
-        let (up_ms, samples) = (self.up_ms as f64, self.failures);
+        let up_ms = self.up_ms as f64;
+        let samples = self.failures;
         let by = |failures: f64| (failures > 0.0).then(|| millis(up_ms / failures));
         let (low, high) = poisson::interval(samples);
         Mtbf {

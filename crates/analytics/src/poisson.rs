@@ -16,7 +16,8 @@ const NORMAL_TAIL: f64 = 1.959_964;
 /// 1936). At its ends, a count this low or this high would come in 2.5 % of all cases.
 pub(crate) fn interval(count: u64) -> (f64, f64) {
     if count >= NORMAL_FROM {
-        let (mean, wide) = (count as f64, NORMAL_TAIL * (count as f64).sqrt());
+        let mean = count as f64;
+        let wide = NORMAL_TAIL * (count as f64).sqrt();
         return (mean - wide, mean + wide);
     }
     let quantile =

@@ -39,7 +39,8 @@ impl<N: Network> RaftNetworkFactory<Types> for Dialer<N> {
     type Network = Peer<N>;
 
     async fn new_client(&mut self, id: u64, name: &String) -> Peer<N> {
-        let (peers, contact) = (self.peers.clone(), self.contact.clone());
+        let peers = self.peers.clone();
+        let contact = self.contact.clone();
         Peer { peers, contact, id, name: name.clone() }
     }
 }
@@ -85,7 +86,8 @@ impl<N: Network> RaftNetwork<Types> for Peer<N> {
         option: RPCOption,
     ) -> RpcResult<VoteResponse<u64>> {
         // By now this voter has voted for itself.
-        let (candidate, heard) = (*request.vote.leader_id(), self.contact.heard());
+        let candidate = *request.vote.leader_id();
+        let heard = self.contact.heard();
         match self.call(VoterRequest::Vote(request), limit(&option)).await? {
             Reply::Vote(response, silence) => {
                 if response.vote_granted {

@@ -98,12 +98,14 @@ impl Elections {
     ) -> Result<Elections, StartError> {
         let directory = directory.as_ref();
         let start = || {
-            let (span, network) = (node.span().clone(), Streams(node.downgrade()));
+            let span = node.span().clone();
+            let network = Streams(node.downgrade());
             Voter::start_in(span, node.name(), voters.clone(), directory, network)
         };
         let voter = once_unlocked(start).await?;
         voter.0.node.get_or_init(|| node.downgrade());
-        let (answering, role) = (Arc::downgrade(&voter.0), Role::Voter(Arc::downgrade(&voter.0)));
+        let answering = Arc::downgrade(&voter.0);
+        let role = Role::Voter(Arc::downgrade(&voter.0));
         let catching_up = Arc::downgrade(&voter.0);
         node.set_voter_progress(move || catching_up.upgrade()?.catching_up());
         let span = node.span().clone();
@@ -168,7 +170,9 @@ impl Elections {
 /// Owns the voter and publishes its state, until the node stops. It does not keep the node running.
 fn run(node: &Node, voter: Voter<Streams>) -> impl Future<Output = ()> + use<> {
     let list_reporter = node.problem_reporter();
-    let (reporter, mut events, node) = (node.problem_reporter(), node.events(), node.downgrade());
+    let reporter = node.problem_reporter();
+    let mut events = node.events();
+    let node = node.downgrade();
     async move {
         let mut stopped = pin!(async { while events.next().await.is_some() {} });
         while timeout(PUBLISH_INTERVAL, &mut stopped).await.is_err()

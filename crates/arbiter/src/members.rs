@@ -30,7 +30,9 @@ const LEASE_HEARTBEATS: u32 = 20;
 
 /// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or openraft fails.
 pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
-    let (mut known, mut leaderless, mut incomplete) = (None, 0, 0);
+    let mut known = None;
+    let mut leaderless = 0;
+    let mut incomplete = 0;
     let mut lag = Lag::default();
     while let Some(voter) = voter.upgrade() {
         if let Err(error) = voter.adapt_heartbeat().await {
@@ -113,7 +115,8 @@ impl<N: Network> SharedState<N> {
         if heartbeat <= self.voters.heartbeat {
             return None;
         }
-        let (state, least) = (machine.state(), heartbeat * LEASE_HEARTBEATS);
+        let state = machine.state();
+        let least = heartbeat * LEASE_HEARTBEATS;
         let (group, seat) = state.seats.iter().min_by_key(|(_, seat)| seat.lease)?;
         let lease = seat.lease;
         (lease < least).then(|| VoterProblem::ShortLease { group: group.clone(), lease, least })
@@ -171,7 +174,8 @@ impl<N: Network> SharedState<N> {
                 self.peers.call(name, &request, limit).await
             })
             .collect();
-        let (mut agree, majority) = (1, self.voters.names.len() / 2 + 1);
+        let mut agree = 1;
+        let majority = self.voters.names.len() / 2 + 1;
         while agree < majority
             && let Some(answer) = answers.next().await
         {

@@ -16,7 +16,8 @@ const LIST_KEY: &str = PREFIX;
 /// Publishes this voter's list, and compares it with those of all other voters in the cluster. Voters whose lists have
 /// no name in common never call each other, so only gossip shows that each set elects its own leaders.
 pub(crate) fn compare_lists(node: &Node, voters: &Voters) -> Option<Problem> {
-    let (store, own) = (node.store(), voters.to_string());
+    let store = node.store();
+    let own = voters.to_string();
     if store.get(node.name(), LIST_KEY).is_none_or(|known| known != own) {
         // The next call tries again.
         let _ = store.set(LIST_KEY, own.clone());

@@ -72,7 +72,8 @@ impl<N: Network> SharedState<N> {
     /// The voters that answered their last call. Empty unless this voter is the Raft leader.
     pub(crate) fn answering_followers(&self) -> Vec<Follower> {
         let metrics = self.running().raft.metrics().borrow().clone();
-        let (membership, silent) = (metrics.membership_config.membership(), self.peers.silent());
+        let membership = metrics.membership_config.membership();
+        let silent = self.peers.silent();
         let follower = |id| {
             let name = membership.get_node(&id).filter(|name| !silent.contains_key(*name))?.clone();
             let matched = metrics.replication.as_ref()?.get(&id)?.map(|entry| entry.index);

@@ -110,14 +110,17 @@ impl<N: Network> Transfer<'_, N> {
         applied: Option<LogId<u64>>,
         text: &str,
     ) -> Result<Reply, CallError> {
-        let (mut offset, mut part_bytes, total_bytes) = (0, PART_BYTES_FIRST, text.len());
+        let mut offset = 0;
+        let mut part_bytes = PART_BYTES_FIRST;
+        let total_bytes = text.len();
         loop {
             let rest = text.get(offset..).ok_or_else(|| CallError::other("invalid offset"))?;
             let (text, later) = rest.split_at(rest.floor_char_boundary(part_bytes));
             let installation =
                 if later.is_empty() { total_bytes / INSTALLED_BYTES_PER_DEADLINE } else { 0 };
             let part = SnapshotPart { applied, total_bytes, offset, text: text.to_owned() };
-            let (request, sent) = (VoterRequest::SnapshotPart(self.vote, part), Instant::now());
+            let request = VoterRequest::SnapshotPart(self.vote, part);
+            let sent = Instant::now();
             match self.call(request, self.limit * (1 + installation as u32)).await {
                 Ok(Reply::SnapshotOffset(next)) if next > offset => offset = next,
                 Err(CallError::Timeout) if part_bytes > PART_BYTES_MIN => part_bytes /= 2,

@@ -115,7 +115,8 @@ impl VoterFile {
             voters: voters.names.clone(),
         };
         let opened = tokio::task::spawn_blocking({
-            let (file, new) = (file.clone(), new.clone());
+            let file = file.clone();
+            let new = new.clone();
             move || open(&file, &new)
         });
         let opened = opened.await.map_err(|error| failed(io::Error::other(error)))?;

@@ -61,11 +61,13 @@ impl<N: Network> Voter<N> {
 
     /// The groups with a ledger, as far as this voter knows. Only the Raft leader knows their candidates.
     pub fn groups(&self) -> BTreeMap<String, Status> {
-        let (now, machine, leads) =
-            (self.0.contact.now(), self.0.running().machine, self.0.is_raft_leader());
-        let (own, empty) =
-            (self.0.clerk.lock().unwrap_or_else(PoisonError::into_inner), Clerk::new(now));
-        let (clerk, state) = (if leads { &own.1 } else { &empty }, machine.state());
+        let now = self.0.contact.now();
+        let machine = self.0.running().machine;
+        let leads = self.0.is_raft_leader();
+        let own = self.0.clerk.lock().unwrap_or_else(PoisonError::into_inner);
+        let empty = Clerk::new(now);
+        let clerk = if leads { &own.1 } else { &empty };
+        let state = machine.state();
         let status =
             |group: &String| (group.clone(), clerk.status(now, group, &state.account(group)));
         state.ledgers.keys().map(status).collect()

@@ -49,9 +49,11 @@ impl Node {
     /// Sends the whole table, which fits one datagram here, to random live peers.
     async fn gossip(&self, now: Time, rng: &mut Rng) -> Result<()> {
         let heartbeat = Heartbeat::new(Target::of(self.table.own_id(), self.table.own_life()));
-        let (cluster, body) = (ClusterId::of("demo"), Body::Gossip { table: None });
+        let cluster = ClusterId::of("demo");
+        let body = Body::Gossip { table: None };
         let mut datagram = DatagramBuilder::new(cluster, DEFAULT_BUDGET, &heartbeat, &body);
-        let (mut peers, mut targets) = (Peers::new(self.table.own_id()), Vec::new());
+        let mut peers = Peers::new(self.table.own_id());
+        let mut targets = Vec::new();
         self.table.records().for_each(|record| _ = datagram.push(&record.update(now)));
         self.table.live().for_each(|record| _ = peers.insert(record.id(), rng));
         peers.gossip_targets(rng, FANOUT, &mut targets);
@@ -64,7 +66,8 @@ impl Node {
 
     /// Adopts the newer versions that have arrived, and fails silent members.
     fn receive(&mut self, now: Time) {
-        let (mut buffer, mut updates) = ([0; DEFAULT_BUDGET], Vec::new());
+        let mut buffer = [0; DEFAULT_BUDGET];
+        let mut updates = Vec::new();
         while let Ok((length, _)) = self.socket.try_recv_from(&mut buffer) {
             if let Ok(it) = DatagramMessage::decode(ClusterId::of("demo"), &buffer[..length], None)
             {
@@ -119,7 +122,9 @@ async fn converge(nodes: &mut [Node], round: &mut u64, rng: &mut Rng) -> Result<
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let (mut nodes, mut round, mut rng) = (vec![Node::start("a").await?], 0, Rng::seed_from_u64(1));
+    let mut nodes = vec![Node::start("a").await?];
+    let mut round = 0;
+    let mut rng = Rng::seed_from_u64(1);
     let seed = nodes[0].table.answer(MemberId::of("a"), Time::ZERO).ok_or("a has no record")?;
     for name in ["b", "c", "d"] {
         let mut node = Node::start(name).await?;

@@ -94,7 +94,8 @@ impl Phi {
     /// previous one.
     pub fn record(&mut self, now: Time) {
         if self.heartbeats == 0 {
-            (self.last, self.heartbeats) = (now, 1);
+            self.last = now;
+            self.heartbeats = 1;
             return;
         }
         if now <= self.last {
@@ -183,8 +184,8 @@ impl Phi {
 
     /// The variance used for phi, in microseconds squared.
     fn variance_us(&self) -> f64 {
-        let (seen, distance) =
-            (f64::from(self.intervals()), PRIOR_DISTANCE * f64::from(self.mean_us));
+        let seen = f64::from(self.intervals());
+        let distance = PRIOR_DISTANCE * f64::from(self.mean_us);
         let sum = seen * f64::from(self.variance) + PRIOR_INTERVALS * distance * distance;
         let floor = f64::from(self.floor_us);
         (sum / (seen + PRIOR_INTERVALS)).max(floor * floor)

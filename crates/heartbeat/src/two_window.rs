@@ -149,7 +149,8 @@ impl TwoWindow {
     /// growing from then on, up to 1,000. 0 before the first heartbeat.
     pub fn level(&self, now: Time, margin: Duration) -> f32 {
         let Some(expected) = self.expected() else { return 0.0 };
-        let (late, margin) = (micros_between(expected, now), micros(margin).max(1.0));
+        let late = micros_between(expected, now);
+        let margin = micros(margin).max(1.0);
         (late / margin).min(1_000.0) as f32
     }
 
@@ -164,7 +165,9 @@ impl TwoWindow {
     }
 
     fn restart(&mut self, now: Time, interval_us: f32) {
-        (self.last, self.heartbeats, self.irregular) = (now, 1, 0);
+        self.last = now;
+        self.heartbeats = 1;
+        self.irregular = 0;
         (self.interval_us, self.short_us, self.long_us) = (interval_us, interval_us, interval_us);
     }
 }

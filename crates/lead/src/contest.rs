@@ -118,7 +118,8 @@ impl<A: Arbiter> Contest<A> {
     /// # Errors
     /// As [`Contest::claim`].
     pub async fn compete(&self, claim: &Claim, fitness: Fitness) -> Result<Answer, ArbiterError> {
-        let (group, lease) = (&claim.group, claim.lease);
+        let group = &claim.group;
+        let lease = claim.lease;
         self.check_permanent(group, lease)?;
         if self.node.condition().standing == Standing::Evicted {
             return Err(ArbiterError::Refused("this member is evicted".to_owned()));
@@ -172,8 +173,10 @@ impl<A: Arbiter> Contest<A> {
     /// Announces this member as a candidate. Fails if its store has no room for a leader's notice: two such candidates
     /// could take the lease in turn without ever leading, and starve the other candidates.
     fn announce_candidate(&self, claim: &Claim, fitness: Fitness) -> Result<(), ArbiterError> {
-        let (key, time) = (candidate_key(&claim.group), claim.lease * CANDIDATE_LEASES);
-        let (store, mut announcement) = (self.node.store(), Batch::default());
+        let key = candidate_key(&claim.group);
+        let time = claim.lease * CANDIDATE_LEASES;
+        let store = self.node.store();
+        let mut announcement = Batch::default();
         let longest = Notice { token: Token(u64::MAX), since_ms: unix_ms(), is_lease: true };
         announcement.delete(key.as_str());
         announcement.set(leader_key(&claim.group), longest.to_json());
@@ -192,8 +195,11 @@ impl<A: Arbiter> Contest<A> {
 
     /// Announces this member as the leader, and returns the answer for the candidate.
     fn announce_leader(&self, claim: &Claim, token: Token) -> Answer {
-        let (store, group, lease) = (self.node.store(), &claim.group, claim.lease);
-        let (key, mut batch) = (resign_key(group), Batch::default());
+        let store = self.node.store();
+        let group = &claim.group;
+        let lease = claim.lease;
+        let key = resign_key(group);
+        let mut batch = Batch::default();
         let mut requests = store.prefix(&key).into_iter();
         let resigns = requests.any(|(_, it, value)| *it == *key && value == token.to_string());
         if resigns {
@@ -224,7 +230,8 @@ impl<A: Arbiter> Contest<A> {
     /// After this member has resigned, waits up to one lease for another candidate to lead. Otherwise it would win
     /// again before the other candidates know that the lease is free. Returns whether this member has resigned.
     async fn let_others_go_first(&self, group: &str, lease: Duration) -> bool {
-        let (node, key) = (&self.node, candidate_key(group));
+        let node = &self.node;
+        let key = candidate_key(group);
         if node.store().get(node.name(), &key).is_none_or(|value| value != RESIGNED) {
             return false;
         }
@@ -296,7 +303,8 @@ fn check_group(group: &str) -> Result<(), ArbiterError> {
 /// may not have arrived yet, so it must be seen first. `before` is the leader that was known before the claim.
 async fn leader_gone(node: &Node, group: &str, token: Token, before: Option<Leader>) {
     let has_token = |leader: Option<Leader>| leader.is_some_and(|leader| leader.token == token);
-    let (mut was_there, mut changes) = (has_token(before), node.store().watch(&leader_key(group)));
+    let mut was_there = has_token(before);
+    let mut changes = node.store().watch(&leader_key(group));
     loop {
         let is_there = has_token(leader(node, group));
         if was_there && !is_there || changes.next().await.is_none() {
@@ -348,7 +356,8 @@ impl LeaderChanges {
             let token = |of: &BTreeMap<String, Leader>, group| of.get(group).map(|it| it.token);
             let mut groups = self.known.keys().chain(now.keys());
             if let Some(group) = groups.find(|it| token(&self.known, *it) != token(&now, *it)) {
-                let (group, leader) = (group.clone(), now.get(group).cloned());
+                let leader = now.get(group).cloned();
+                let group = group.clone();
                 match &leader {
                     Some(leader) => self.known.insert(group.clone(), leader.clone()),
                     None => self.known.remove(&group),

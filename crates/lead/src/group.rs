@@ -57,8 +57,10 @@ impl<A: Arbiter> Group<A> {
     /// Waits until this member leads. Errors are retried forever, and appear in [`Node::problems`] after five seconds.
     /// Cancel safe, but a lease that was just granted stays taken until it expires.
     pub async fn campaign(&self) -> Seat {
-        let (arbiter, reporter) = (Arc::clone(&self.arbiter), Some(self.node.problem_reporter()));
-        let (name, span) = (self.node.name(), self.node.span());
+        let arbiter = Arc::clone(&self.arbiter);
+        let reporter = Some(self.node.problem_reporter());
+        let name = self.node.name();
+        let span = self.node.span();
         let campaign =
             campaign_reporting(arbiter, name, &self.name, self.lease, reporter, span.clone());
         campaign.instrument(span.clone()).await

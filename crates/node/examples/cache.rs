@@ -122,7 +122,8 @@ impl Cache {
     pub(crate) fn has_keys(&self) -> bool {
         let assignment = self.node.assignment(is_cache);
         let Some(own) = assignment.members().find(|it| self.is_own(it)) else { return false };
-        let (expected, state) = (HandOver::new(&assignment, own), self.state());
+        let expected = HandOver::new(&assignment, own);
+        let state = self.state();
         assignment
             .members()
             .all(|it| self.is_own(it) || state.received.get(it.name()) == Some(&expected))
@@ -175,7 +176,8 @@ impl Cache {
     }
 
     async fn follow_assignment(self) {
-        let (mut changes, mut is_complete) = (self.node.watch_assignment(is_cache), true);
+        let mut changes = self.node.watch_assignment(is_cache);
+        let mut is_complete = true;
         loop {
             is_complete = match timeout(REPAIR_INTERVAL, changes.next()).await {
                 Ok(None) => return, // The node has stopped.
@@ -192,7 +194,8 @@ impl Cache {
     /// Copies each key to all its replicas, because a copy can fail and a writer can use an outdated assignment. Then
     /// drops the keys that belong to other members. Returns whether all members have confirmed their copies.
     async fn repair(&self) -> bool {
-        let (assignment, copied) = (self.node.assignment(is_cache), self.state().entries.clone());
+        let assignment = self.node.assignment(is_cache);
+        let copied = self.state().entries.clone();
         let unconfirmed =
             self.hand_over(&assignment, |key| assignment.replicas(key, REPLICAS)).await;
         // Members with different assignments could each drop a key because the other has it.
@@ -224,8 +227,9 @@ impl Cache {
         let mut transfers = JoinSet::new();
         for member in assignment.members().filter(|it| !self.is_own(it)) {
             let share = shares.remove(member.name()).unwrap_or_default();
-            let (cache, name, id) =
-                (self.clone(), member.name().clone(), HandOver::new(assignment, member));
+            let cache = self.clone();
+            let name = member.name().clone();
+            let id = HandOver::new(assignment, member);
             transfers.spawn(async move { (!cache.send(&name, share, id).await).then_some(name) });
         }
         transfers.join_all().await.into_iter().flatten().collect()
@@ -233,9 +237,11 @@ impl Cache {
 
     /// Returns whether the member has confirmed all entries, and has the same assignment.
     async fn send(&self, member: &Name, entries: Vec<(String, Entry)>, id: HandOver) -> bool {
-        let (mut entries, mut is_agreed) = (entries.into_iter().peekable(), true);
+        let mut entries = entries.into_iter().peekable();
+        let mut is_agreed = true;
         loop {
-            let (mut batch, mut bytes) = (Batch::default(), 0);
+            let mut batch = Batch::default();
+            let mut bytes = 0;
             while let Some(entry) = entries.next_if(|_| bytes < BATCH_BYTES) {
                 bytes += serde_json::json!(entry).to_string().len();
                 batch.entries.push(entry);

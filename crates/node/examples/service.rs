@@ -121,7 +121,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     match &Vec::from_iter(env::args().skip(1))[..] {
         [] => {}
         [name, gossip, address] => {
-            (builder, http) = (builder.name(name).bind(gossip), address.clone())
+            builder = builder.name(name).bind(gossip);
+            http = address.clone();
         }
         _ => return Err("give no arguments, or these three: NAME GOSSIP HTTP".into()),
     }

@@ -55,7 +55,8 @@ impl Waiters {
     }
 
     pub(crate) fn add(&self, bell: &Bell) {
-        let (mut bells, bell) = (lock(&self.bells), Arc::downgrade(&bell.0));
+        let mut bells = lock(&self.bells);
+        let bell = Arc::downgrade(&bell.0);
         bells.retain(|known| known.strong_count() > 0 && !known.ptr_eq(&bell));
         bells.push(bell);
     }

@@ -25,7 +25,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const ANY_PORT: RangeInclusive<u16> = 0..=0;
 
 pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
-    let (mut builder, seeds) = (options.builder()?, options.all_seeds()?);
+    let mut builder = options.builder()?;
+    let seeds = options.all_seeds()?;
     let (ip, ports, seed_addresses) = match &options.bind {
         None => default_choice(options, &seeds).await,
         Some(bind) => match port_range(bind, &builder).await? {

@@ -55,7 +55,8 @@ async fn ask_all(
     for seed in seeds {
         answers.push(async move { (ask(inspector, &seed, timeout).await, seed) });
     }
-    let (mut outside, mut errors) = (None, BTreeMap::new());
+    let mut outside = None;
+    let mut errors = BTreeMap::new();
     while let Some((answer, seed)) = answers.next().await {
         match answer {
             Ok(found) if found.view.joined => return Ok(found),
@@ -74,7 +75,8 @@ async fn ask(
     seed: &str,
     timeout: Duration,
 ) -> Result<Inspection, InspectError> {
-    let (start, mut left) = (Instant::now(), timeout);
+    let start = Instant::now();
+    let mut left = timeout;
     loop {
         let answer = inspector.inspect(seed, left).await;
         left = timeout.saturating_sub(start.elapsed() + RETRY_PAUSE);

@@ -75,7 +75,8 @@ pub(crate) fn campaign(
     if !GROUP_BYTES.contains(&group.len()) || group.contains(char::is_control) {
         return Err(invalid("group", "use 1 to 200 bytes of printable text"));
     }
-    let (name, lease) = (group.to_owned(), Duration::from_secs_f64(lease));
+    let name = group.to_owned();
+    let lease = Duration::from_secs_f64(lease);
     let group = elections.group(group).lease(lease).fitness(move || fitness);
     spawn(async move {
         // The arguments are valid, so the node has left or stopped.
@@ -113,7 +114,8 @@ impl Seat {
     fn ended(&self) -> PyResult<Source> {
         let held = Arc::clone(self.0.get()?);
         spawn(async move {
-            let (seat, mut resigned) = (held.seat.read().await, held.resigned.subscribe());
+            let seat = held.seat.read().await;
+            let mut resigned = held.resigned.subscribe();
             let Some(seat) = seat.as_ref() else { return Ok("it has resigned") };
             Ok(tokio::select! {
                 () = seat.lost() => "the voters did not renew its lease in time",

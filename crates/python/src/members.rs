@@ -78,7 +78,9 @@ pub(crate) struct EventRow(&'static str, String, Option<Row>, Option<Members>, S
 
 impl EventRow {
     pub(crate) fn of(event: Event) -> EventRow {
-        let (kind, text, member) = (event.name(), event.to_string(), event.member().map(Row::of));
+        let kind = event.name();
+        let text = event.to_string();
+        let member = event.member().map(Row::of);
         let (members, details) = match event {
             Event::Snapshot(members) => (Some(members), "{}".to_owned()),
             Event::Gap { missed, members } => (Some(members), format!(r#"{{"missed":{missed}}}"#)),

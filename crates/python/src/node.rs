@@ -273,7 +273,8 @@ impl Node {
     /// last writes were delivered.
     fn stop(&self, leave_within: Option<f64>) -> PyResult<Source> {
         let deadline = leave_within.map(|seconds| duration("timeout", seconds)).transpose()?;
-        let (node, elections) = (self.node.get()?.clone(), self.elections.get()?.clone());
+        let node = self.node.get()?.clone();
+        let elections = self.elections.get()?.clone();
         let seed_ports = std::mem::take(&mut *lock(self.seed_ports.get()?));
         let stopping = handle()?.spawn(async move {
             let mut writes_delivered = false;

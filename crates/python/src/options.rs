@@ -44,7 +44,8 @@ impl Options {
     /// Reads a dict. An error names the argument, and not this type.
     pub(crate) fn read(arguments: &Bound<'_, PyAny>) -> PyResult<Options> {
         arguments.extract().map_err(|error: PyErr| {
-            let (py, text) = (arguments.py(), error.to_string());
+            let py = arguments.py();
+            let text = error.to_string();
             match (text.rsplit_once("Options."), error.cause(py)) {
                 (Some((_, argument)), Some(cause)) => invalid(argument, cause.value(py)),
                 _ => error,

@@ -75,7 +75,8 @@ impl Store {
     }
 
     fn spread(&self, revision: u64, timeout: f64) -> PyResult<Source> {
-        let (store, deadline) = (self.running()?.clone(), duration("timeout", timeout)?);
+        let store = self.running()?.clone();
+        let deadline = duration("timeout", timeout)?;
         spawn(async move {
             let missing = store.spread(revision, deadline).await;
             Ok(missing.iter().map(ToString::to_string).collect::<Vec<_>>())

@@ -36,12 +36,14 @@ impl Cluster {
     }
 
     fn start(&self, #[pyo3(from_py_with = Options::read)] options: Options) -> PyResult<Source> {
-        let (cluster, builder) = (Arc::clone(self.0.get()?), options.builder()?);
+        let cluster = Arc::clone(self.0.get()?);
+        let builder = options.builder()?;
         spawn(async move {
             // `add` panics if a setting is invalid or the name is in use.
             let alone = Network::new(0).bind((Ipv4Addr::LOCALHOST, 1).into());
             builder.clone().start_on(alone).await.map_err(of_node)?.shutdown().await;
-            let (mut cluster, name) = (cluster.lock().await, &options.name);
+            let mut cluster = cluster.lock().await;
+            let name = &options.name;
             if cluster.nodes().any(|node| node.name() == name) {
                 return Err(invalid("name", format!("{name} is running; kill it first")));
             }

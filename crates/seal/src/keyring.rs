@@ -111,7 +111,8 @@ impl FromStr for KeyList {
     fn from_str(text: &str) -> Result<KeyList, KeyListError> {
         let mut list = KeyList::default();
         for (number, line) in text.lines().enumerate() {
-            let (line, number) = (line.split('#').next().unwrap_or_default(), number + 1);
+            let line = line.split('#').next().unwrap_or_default();
+            let number = number + 1;
             // `docker --env-file` and similar tools do not strip quotes as a shell does.
             let items = line.split(',').map(|item| item.trim_matches([' ', '\t', '\r', '"', '\'']));
             for item in items.filter(|item| !item.is_empty()) {

@@ -13,7 +13,8 @@ impl ReplayWindow {
 
     /// Records a datagram number, which starts at 1. Returns false if it is a duplicate, or too old to tell.
     pub(crate) fn accept(&mut self, number: u64) -> bool {
-        let (mut oldest, mut fresh) = (0, true);
+        let mut oldest = 0;
+        let mut fresh = true;
         for (at, received) in self.received.iter().enumerate() {
             fresh &= *received != number;
             if *received < self.received[oldest] {

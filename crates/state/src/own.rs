@@ -185,7 +185,8 @@ impl Table {
         } else if self.own.standing == Standing::Member
             && let Some(record) = self.get(self.own.id)
         {
-            let (claim, provenance) = (record.claim, Provenance::recorded(record));
+            let claim = record.claim;
+            let provenance = Provenance::recorded(record);
             self.put_own(now, claim, provenance);
         }
         Ok(true)

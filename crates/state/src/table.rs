@@ -190,7 +190,8 @@ impl Table {
     pub fn bootstrap_from(&mut self, now: Time, other: &Table) {
         let id = self.own.id;
         let Some(own) = self.get(id) else { return };
-        let (claim, provenance) = (own.claim, Provenance::recorded(own));
+        let claim = own.claim;
+        let provenance = Provenance::recorded(own);
         let attributes = Arc::clone(own.attributes);
         self.rows = other.rows.clone();
         self.tombstones = other.tombstones.clone();

@@ -283,7 +283,8 @@ impl Content {
     /// Removes the last change of a key from the sizes, the checksum and the revision sets, but not from `entries`.
     fn subtract(&mut self, key: &Key) {
         let Some(last) = self.entries.last(key) else { return };
-        let (at, bytes) = ((last.revision, key.clone()), size(key, last.value.as_ref()));
+        let at = (last.revision, key.clone());
+        let bytes = size(key, last.value.as_ref());
         if last.value.is_some() {
             self.bytes -= bytes;
             self.reserved_bytes -= if is_reserved(key) { bytes } else { 0 };

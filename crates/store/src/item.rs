@@ -60,7 +60,8 @@ impl Held {
         if self.revision == 0 {
             return None;
         }
-        let (id, mut bytes) = (self.item.id(), [0; 28]);
+        let id = self.item.id();
+        let mut bytes = [0; 28];
         bytes[..8].copy_from_slice(&id.to_le_bytes());
         if let Item::Keys(owner) = self.item {
             bytes[8..16].copy_from_slice(&owner.instance.as_u64().to_le_bytes());

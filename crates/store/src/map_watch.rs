@@ -39,7 +39,8 @@ pub struct MapWatch {
 impl MapWatch {
     /// Watches a map. The existing entries are reported first.
     pub fn new(map: MapName) -> MapWatch {
-        let (seen, gone) = (BTreeMap::new(), VecDeque::new());
+        let seen = BTreeMap::new();
+        let gone = VecDeque::new();
         MapWatch { map, position: 0, removals: 0, seen, gone }
     }
 

@@ -56,7 +56,9 @@ pub struct Subscription {
 impl Subscription {
     /// Subscribes to a topic, from the next message on.
     pub fn new(store: &Store, topic: &str) -> Subscription {
-        let (topic, next, ready) = (topic.to_owned(), BTreeMap::new(), VecDeque::new());
+        let topic = topic.to_owned();
+        let next = BTreeMap::new();
+        let ready = VecDeque::new();
         let mut subscription = Subscription {
             topic,
             position: 0,

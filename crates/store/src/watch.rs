@@ -62,7 +62,8 @@ struct Seen {
 impl Watch {
     /// Watches the keys with this prefix. The existing keys are reported first.
     pub fn new(prefix: impl Into<String>) -> Watch {
-        let (seen, ready) = (BTreeMap::new(), VecDeque::new());
+        let seen = BTreeMap::new();
+        let ready = VecDeque::new();
         Watch { prefix: prefix.into(), position: 0, removals: 0, seen, ready }
     }
 
@@ -94,8 +95,8 @@ impl Watch {
         let continues =
             |seen: &Seen| seen.change >= member.replaced && seen.revision >= member.content.floor();
         let same = seen.filter(|seen| member.is_live && continues(seen));
-        let (after, mut reported) =
-            (same.map(|seen| seen.revision), seen.is_some_and(|s| s.reported));
+        let after = same.map(|seen| seen.revision);
+        let mut reported = seen.is_some_and(|s| s.reported);
         if after.is_none() && std::mem::take(&mut reported) {
             self.ready.push_back(Change::Reset { member: member.name.clone() });
         }
@@ -111,7 +112,8 @@ impl Watch {
             None => member.content.with_prefix(&self.prefix),
         };
         let entries = entries.into_iter();
-        let (name, before) = (|| member.name.clone(), self.ready.len());
+        let name = || member.name.clone();
+        let before = self.ready.len();
         self.ready.extend(entries.filter_map(|Entry { key, value, .. }| match value {
             Some(value) => Some(Change::Set { member: name(), key, value }),
             None => after.map(|_| Change::Deleted { member: name(), key }),

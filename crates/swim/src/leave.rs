@@ -127,7 +127,8 @@ impl Leaving {
         }
 
         let news = [vec![cx.table.own_id()], joins, leaves].concat();
-        let (interval, patience) = (cx.config.gossip_interval, cx.config.period);
+        let interval = cx.config.gossip_interval;
+        let patience = cx.config.period;
         for peer in asked {
             *self.asked.entry(peer).or_default() += 1;
             if let Some(ping) = cx.prepare_ping(peer, Purpose::Leave, interval, patience) {

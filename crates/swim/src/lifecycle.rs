@@ -144,7 +144,8 @@ impl LifeCycle for Table {
     }
 
     fn measure(&self, size: &mut Size) {
-        let (limits, held) = (self.limits(), self.occupancy());
+        let limits = self.limits();
+        let held = self.occupancy();
         size.bounded("records", self.len(), limits.records);
         size.bounded("graveyard", held.graves, limits.graves);
         size.bounded("roster", held.roster, limits.roster);

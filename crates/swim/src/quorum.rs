@@ -228,7 +228,8 @@ impl VoterLeases {
                 continue;
             }
             if let Some((life, address)) = voter.target.filter(|_| renews_leases(cx)) {
-                let (timeout, patience) = (cx.config.period, cx.config.detection_time);
+                let timeout = cx.config.period;
+                let patience = cx.config.detection_time;
                 let purpose = Purpose::Lease;
                 let by_stream = false;
                 let ping =

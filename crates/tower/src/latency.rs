@@ -38,7 +38,8 @@ impl Latency {
         let Some(started) = self.pending.remove(&request) else { return };
         let took = now.saturating_duration_since(started);
         let took = if failed { took.max(self.penalty) } else { took };
-        let (took, average) = (took.as_secs_f64(), self.average(now).unwrap_or_default());
+        let took = took.as_secs_f64();
+        let average = self.average(now).unwrap_or_default();
         let weight = self.average.map_or(1.0, |(_, at)| 1.0 - self.decayed(at, now));
         let next = if took > average { took } else { average + (took - average) * weight };
         self.average = Some((next, now));

@@ -209,7 +209,8 @@ impl<E: Clone + PartialEq> Selection<E> {
     fn select_all(&mut self, now: Instant, changes: &mut VecDeque<MemberChange<E>>) {
         let candidates = &self.candidates;
         let retry_at = |id: &MemberId| retry_at(&self.retries, *id, now);
-        let (mut admitted, mut next) = (Vec::new(), None::<Instant>);
+        let mut admitted = Vec::new();
+        let mut next = None::<Instant>;
         for (id, candidate) in candidates {
             let wait = match self.inserted.contains_key(id) {
                 true => None,
@@ -231,7 +232,8 @@ impl<E: Clone + PartialEq> Selection<E> {
 
         let zones = admitted.iter().map(|(_, candidate)| candidate.member.zone());
         let preferred = self.filter.zones.preferred(zones);
-        (self.is_in_preferred_zone, self.recheck_at) = (preferred.is_some(), next);
+        self.is_in_preferred_zone = preferred.is_some();
+        self.recheck_at = next;
         if let Some(zone) = preferred {
             admitted.retain(|(_, candidate)| candidate.member.zone() == zone);
         }

@@ -55,7 +55,8 @@ impl Quic {
             datagrams: Inbox::new(4_096),
             streams: Inbox::new(1_024),
         });
-        let (accepting, peers) = (endpoint.clone(), Arc::clone(&shared));
+        let accepting = endpoint.clone();
+        let peers = Arc::clone(&shared);
         tokio::spawn(async move {
             while let Some(incoming) = accepting.accept().await {
                 let shared = Arc::clone(&peers);
@@ -77,7 +78,8 @@ impl Shared {
 
     /// Takes everything that comes on a connection until it ends.
     fn use_connection(self: &Arc<Shared>, connection: Connection) {
-        let (peer, shared) = (connection.remote_address(), Arc::clone(self));
+        let peer = connection.remote_address();
+        let shared = Arc::clone(self);
         self.connections().insert(peer, connection.clone());
         tokio::spawn(async move {
             loop {

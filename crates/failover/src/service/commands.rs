@@ -32,7 +32,8 @@ impl Service {
         if running.killed.is_some() {
             return;
         }
-        let (is_wanted, until) = (self.is_wanted(&running.hook), running.until);
+        let is_wanted = self.is_wanted(&running.hook);
+        let until = running.until;
         let limit = self.limit(&running.hook);
         let reason = match self.is_due(now, until) {
             _ if !is_wanted => KillReason::Cancelled,
@@ -238,8 +239,8 @@ impl Service {
                 self.demotion.retry.failed(now);
             }
             Hook::Follow(leader) if is_ok => {
-                (self.following.highest_token, self.checks.failures_since_follow) =
-                    (leader.token, 0);
+                self.following.highest_token = leader.token;
+                self.checks.failures_since_follow = 0;
                 self.following.retry = Retry::default();
                 self.mark_demoted();
             }
@@ -273,11 +274,13 @@ impl Service {
         round: Option<u64>,
         result: Result<String, String>,
     ) -> Result<(), String> {
-        let (runs, result) =
-            (&mut self.position, result.and_then(|text| parse_position(now, &text)));
+        let runs = &mut self.position;
+        let result = result.and_then(|text| parse_position(now, &text));
 
         let is_first = round != runs.round || runs.last.is_none();
-        (runs.has_run, runs.round, runs.last) = (true, round, result.clone().ok());
+        runs.has_run = true;
+        runs.round = round;
+        runs.last = result.clone().ok();
         runs.due_at = now + self.rules.lease.min(POSITION_INTERVAL);
         if result.is_err() && round.is_some() {
             runs.retry.failed(now);
@@ -295,8 +298,9 @@ impl Service {
         if matches!(self.role, Role::Candidate { .. }) && self.lease.seat.is_none() {
             match is_primary {
                 true => {
-                    (self.demotion.is_done, self.demotion.was_tried, self.following.highest_token) =
-                        (false, false, Token(0))
+                    self.demotion.is_done = false;
+                    self.demotion.was_tried = false;
+                    self.following.highest_token = Token(0);
                 }
                 false => {
                     self.was_demoted_late = false;

@@ -421,8 +421,10 @@ impl Service {
             Role::Candidate { .. } => {
                 if let Some(token) = self.lease.campaign.leads(now) {
                     self.role = Role::Leader { token, is_promoted: false };
-                    (self.duty, self.demotion) = (Duty::Active, Demotion::default());
-                    (self.checks.failures, self.hands_over) = (0, false);
+                    self.duty = Duty::Active;
+                    self.demotion = Demotion::default();
+                    self.checks.failures = 0;
+                    self.hands_over = false;
                     self.following.highest_token = self.following.highest_token.max(token);
                     self.actions.push_back(Action::Say(format!("leads with token {token}")));
                 }
@@ -508,8 +510,10 @@ impl Service {
         // A new term, so that the service never leads twice with the same token.
         self.lease.claim.candidate.term = self.lease.claim.candidate.term.wrapping_add(1);
         self.lease.campaign = Campaign::new(self.lease.claim.clone());
-        (self.checks.failures, self.checks.due_at) = (UNHEALTHY_CHECKS, now);
-        (self.fitness.value, self.reports.advice) = (None, None);
+        self.checks.failures = UNHEALTHY_CHECKS;
+        self.checks.due_at = now;
+        self.fitness.value = None;
+        self.reports.advice = None;
     }
 
     fn may_compete(&self) -> bool {

@@ -133,7 +133,8 @@ impl Service {
             };
             self.hands_over &= leader.is_none();
             if leader != self.following.leader {
-                (self.following.leader, self.following.retry) = (leader, Retry::default());
+                self.following.leader = leader;
+                self.following.retry = Retry::default();
             }
         }
         self.reports.advice = Some(advice);
@@ -149,7 +150,8 @@ impl Service {
             _ => None,
         };
         if let Some(pause) = pause.filter(|_| advice.is_paused) {
-            (self.duty, self.lease.seat) = (pause, None);
+            self.duty = pause;
+            self.lease.seat = None;
         } else if self.duty.is_paused() {
             self.resume(now, sent_at, advice);
         } else if advice.outlook != Outlook::New && !advice.is_next {
@@ -175,7 +177,8 @@ impl Service {
         self.actions.push_back(Action::Say("the pause is over".to_owned()));
         let is_new = advice.outlook == Outlook::New && self.rules.replication.is_some();
         self.duty = if is_new { Duty::New } else { Duty::Active };
-        (self.checks.due_at, self.position) = (now, PositionRuns::default());
+        self.checks.due_at = now;
+        self.position = PositionRuns::default();
 
         match self.role {
             Role::Leader { token, .. } if !is_new => {
@@ -198,7 +201,8 @@ impl Service {
                 self.lease.claim.candidate.term = self.lease.claim.candidate.term.wrapping_add(1);
                 self.lease.campaign = Campaign::new(self.lease.claim.clone());
                 self.role = Role::Candidate { competes_at: now };
-                (self.demotion, self.following.highest_token) = (Demotion::default(), Token(0));
+                self.demotion = Demotion::default();
+                self.following.highest_token = Token(0);
                 self.checks.failures = UNHEALTHY_CHECKS;
             }
         }

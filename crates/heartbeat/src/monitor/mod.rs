@@ -255,7 +255,8 @@ impl HeartbeatMonitor {
     fn check(&mut self, position: usize, now: Time) -> Option<HeartbeatEvent> {
         let Sender { id, arrivals, reported, .. } = self.senders[position];
         let status = self.status_of(&arrivals, now);
-        let (alive, last) = (HeartbeatStatus::Alive, arrivals.last());
+        let alive = HeartbeatStatus::Alive;
+        let last = arrivals.last();
         let step = match reported {
             None => Some((alive, HeartbeatChange::Online, last)),
             Some(reported) if reported > status => Some((alive, HeartbeatChange::Recovered, last)),

@@ -47,7 +47,8 @@ const NO_SLOT: u16 = u16::MAX;
 
 impl Wheel {
     pub(super) fn new() -> Wheel {
-        let (heads, filled) = ([NO_ENTRY; LEVELS * SLOTS], [0; LEVELS]);
+        let heads = [NO_ENTRY; LEVELS * SLOTS];
+        let filled = [0; LEVELS];
         Wheel { tick: 0, links: Vec::new(), heads, filled }
     }
 

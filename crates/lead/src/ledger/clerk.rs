@@ -77,8 +77,8 @@ impl Clerk {
             return Step::Answer(answer);
         }
 
-        let (hosts, name) =
-            (self.groups.entry(claim.group.clone()).or_default(), &claim.candidate.name);
+        let hosts = self.groups.entry(claim.group.clone()).or_default();
+        let name = &claim.candidate.name;
         let mut next = ledger.clone();
         if let Some(rule) = &ledger.rule {
             let best = hosts.next_leader(now, ledger, rule).ok();
@@ -88,8 +88,8 @@ impl Clerk {
             next.is_founding = ledger.is_new();
             next.is_only_copy |= ledger.is_new();
             next.rule.clone_from(&best.rule);
-            (next.timeline, next.mark) =
-                (timeline(ledger, best), best.position.unwrap_or_default());
+            next.timeline = timeline(ledger, best);
+            next.mark = best.position.unwrap_or_default();
         } else if hosts.preferred(now, ledger).is_some_and(|preferred| preferred != name) {
             return taken(None, claim.lease / RETRY_DIVISOR);
         }
@@ -97,7 +97,8 @@ impl Clerk {
         hosts.end_preference();
         if ledger.is_kept() {
             (next.version, next.round) = (ledger.version + 1, ledger.round + 1);
-            (next.last_leader, next.accepts_loss) = (Some(name.clone()), false);
+            next.last_leader = Some(name.clone());
+            next.accepts_loss = false;
         }
         Step::Grant(next)
     }
@@ -263,7 +264,8 @@ impl Clerk {
         }
 
         let Account { seat, ledger } = account;
-        let (pause, hosts) = (ledger.pause, self.groups.get_mut(group));
+        let pause = ledger.pause;
+        let hosts = self.groups.get_mut(group);
         match order {
             Order::Look => {}
             Order::Set(key, value) => _ = ledger.values.insert(key.clone(), value.clone()),

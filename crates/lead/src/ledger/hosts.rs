@@ -164,7 +164,8 @@ impl Hosts {
 
         let is_sync = rule.sync > 0 && !ledger.accepts_loss && !ledger.is_only_copy;
         let needed = if is_sync { rule.hosts.len().saturating_sub(rule.sync) } else { 1 };
-        let (sealed, preferred) = (self.sealed(now, ledger, rule), self.preferred(now, ledger));
+        let sealed = self.sealed(now, ledger, rule);
+        let preferred = self.preferred(now, ledger);
         if sealed.len() < needed {
             return Err(Obstacle::TooFew(needed - sealed.len()));
         }

@@ -23,7 +23,8 @@ pub(crate) fn addresses(node: &Node, service: &str) -> Vec<String> {
 
 /// Tells how far this indexer is in a shard. The position is dropped if the indexer does not renew it.
 pub(crate) fn set_position(node: &Node, shard: &str, position: u64) -> Result<(), Error> {
-    let (key, value) = (format!("position/{shard}"), position.to_string());
+    let key = format!("position/{shard}");
+    let value = position.to_string();
     node.store().set_for(key, value, Duration::from_secs(600)).map(drop)
 }
 

@@ -40,7 +40,8 @@ impl Leases {
     /// Votes and asks for leases until the node stops. All members must name the same voters.
     pub(crate) fn start(node: &Node, voters: &'static [&'static str]) -> Leases {
         vote(node);
-        let (node, (ends, leases)) = (node.clone(), watch::channel(BTreeMap::new()));
+        let node = node.clone();
+        let (ends, leases) = watch::channel(BTreeMap::new());
         tokio::spawn(async move {
             while node.condition().running {
                 // Counted from before the request, so the lease ends here before it does at any voter.
@@ -55,7 +56,8 @@ impl Leases {
 
     /// The shards that this process owns at this moment.
     pub(crate) fn owned(&self) -> Vec<usize> {
-        let (ends, now) = (self.0.borrow(), Instant::now());
+        let ends = self.0.borrow();
+        let now = Instant::now();
         ends.iter().filter(|(_, end)| **end > now).map(|(shard, _)| *shard).collect()
     }
 }
@@ -70,7 +72,8 @@ fn vote(node: &Node) {
         let now = Instant::now();
         shards.retain(|shard| match leases.get_mut(*shard) {
             Some((holder, end)) if *holder == Some(process) || *end <= now => {
-                (*holder, *end) = (Some(process), now + LEASE);
+                *holder = Some(process);
+                *end = now + LEASE;
                 true
             }
             _ => false,
@@ -82,12 +85,14 @@ fn vote(node: &Node) {
 
 /// Asks for the shards that belong here. Returns those that a majority grants.
 async fn ask(node: &Node, voters: &'static [&'static str]) -> Option<Vec<usize>> {
-    let (process, members) = (node.own()?.life().instance.as_u64(), node.members());
+    let process = node.own()?.life().instance.as_u64();
+    let members = node.members();
     let shards = (0..SHARDS).filter(|shard| belongs_to(node.name(), *shard, &members)).collect();
     let request = serde_json::to_vec(&Request { process, shards }).ok()?;
     let mut calls = JoinSet::new();
     for voter in voters {
-        let (node, request) = (node.clone(), request.clone());
+        let node = node.clone();
+        let request = request.clone();
         calls.spawn(async move {
             let answer = timeout(ROUND, node.call_repeatable(voter, "leases", request)).await;
             serde_json::from_slice::<Vec<usize>>(&answer.ok()?.ok()?).ok()

@@ -14,7 +14,8 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// Whether a request of this client may pass. Members learn from each other within a fraction of a second, so a burst at
 /// several members may exceed the limit a little.
 pub(crate) fn allow(node: &Node, client: &str) -> Result<bool, Error> {
-    let (store, key) = (node.store(), format!("requests/{client}"));
+    let store = node.store();
+    let key = format!("requests/{client}");
     let count = |value: &[u8]| value.try_into().map_or(0, u64::from_le_bytes);
     let all = store.prefix(&key).into_iter().filter(|(_, found, _)| **found == *key);
     if all.map(|(_, _, value)| count(&value)).sum::<u64>() >= LIMIT {

@@ -30,7 +30,8 @@ pub fn resolve(path: &Path) -> io::Result<PathBuf> {
 /// # Errors
 /// As for [`resolve`].
 pub fn resolve_with_owner(path: &Path) -> io::Result<(PathBuf, Option<u32>)> {
-    let (mut path, mut followed) = (path.to_owned(), Vec::new());
+    let mut path = path.to_owned();
+    let mut followed = Vec::new();
     while let Some(link) = path.symlink_metadata().ok().filter(fs::Metadata::is_symlink) {
         if followed.len() == LINKS_MAX {
             return Err(io::Error::other("too many levels of symbolic links"));

@@ -112,7 +112,8 @@ impl Store {
         };
         let joined = *self.catch_up.joined.get_or_insert(now);
         let waited = now.since(joined);
-        let (next, all_new_at) = (now + waited.clamp(PAUSE_MIN, PAUSE_MAX), joined + ALL_NEW_AFTER);
+        let next = now + waited.clamp(PAUSE_MIN, PAUSE_MAX);
+        let all_new_at = joined + ALL_NEW_AFTER;
         self.catch_up.next_question = if now < all_new_at { next.min(all_new_at) } else { next };
         let symbols = self.symbols(SYMBOLS);
         self.exchange.send_datagram(peer, Message { symbols, confirm: true, ..Message::default() });

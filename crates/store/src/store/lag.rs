@@ -81,7 +81,8 @@ impl Store {
                 && now.since(difference.last) < EXPIRE_AFTER
         });
         let lags = lasting.filter_map(|((item, member), difference)| {
-            let (own, is_own) = (self.local_digest(*item)?, *member == self.own.member);
+            let own = self.local_digest(*item)?;
+            let is_own = *member == self.own.member;
             if is_own && own != difference.held {
                 return None;
             }

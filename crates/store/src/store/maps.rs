@@ -33,7 +33,8 @@ impl Store {
         let entries = self.shared.range(..).map(|(_, entry)| entry);
         let ahead: Vec<_> = entries.filter(|it| is_too_far_ahead(it, unix_ms)).cloned().collect();
         for entry in ahead {
-            let (id, written_ms) = (entry.id(), entry.written_ms.saturating_sub(back_ms).max(1));
+            let id = entry.id();
+            let written_ms = entry.written_ms.saturating_sub(back_ms).max(1);
             let is_own = self.shared.is_own(id);
             self.drop_entry(id);
             self.merge(now, &SharedEntry { written_ms: written_ms.min(unix_ms.max(1)), ..entry });
@@ -93,7 +94,8 @@ impl Store {
 
     /// Stores an entry, unless it has expired, is too far in the future, or loses to the stored write.
     pub(super) fn merge(&mut self, now: Time, entry: &SharedEntry) -> Received {
-        let (id, unix_ms) = (entry.id(), self.shared.unix_ms(now));
+        let id = entry.id();
+        let unix_ms = self.shared.unix_ms(now);
         if is_too_far_ahead(entry, unix_ms) {
             return Received::Refused;
         }

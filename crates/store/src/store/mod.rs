@@ -169,7 +169,9 @@ impl Store {
 
         let change = self.last_change + 1;
         self.change(id, |member| {
-            (member.instance, member.is_live, member.replaced) = (instance, is_live, change);
+            member.instance = instance;
+            member.is_live = is_live;
+            member.replaced = change;
         });
     }
 
@@ -289,7 +291,8 @@ impl Store {
     pub fn receive(&mut self, delta: &Delta) -> Received {
         let Owner { member: id, instance } = delta.owner;
         let Some(member) = self.members.get(&id) else { return Received::Stranger };
-        let (before, rules) = (member.content.revision(), self.rules);
+        let before = member.content.revision();
+        let rules = self.rules;
         if member.instance != instance && holds!(rules, one_process) {
             return Received::Stranger;
         }
@@ -334,7 +337,9 @@ impl Store {
 
     /// Writes this member's keys, and queues the change for gossip. Returns the resulting revision.
     fn write_own(&mut self, changes: Vec<(Key, Option<Bytes>)>) -> u64 {
-        let (id, before, rules) = (self.own.member, self.own().revision(), self.rules);
+        let id = self.own.member;
+        let before = self.own().revision();
+        let rules = self.rules;
         let limits = self.limits;
         self.change(id, |own| Arc::make_mut(&mut own.content).write(changes, &limits, rules));
         let after = self.own().revision();
@@ -352,7 +357,9 @@ impl Store {
     fn change<R: Default>(&mut self, id: MemberId, change: impl FnOnce(&mut Member) -> R) -> R {
         let Some(member) = self.members.get_mut(&id) else { return R::default() };
         self.last_change += 1;
-        let (before, result, after) = (member.element(id), change(member), member.element(id));
+        let before = member.element(id);
+        let result = change(member);
+        let after = member.element(id);
         self.changes.remove(&member.changed);
         self.changes.insert(self.last_change, id);
         member.changed = self.last_change;

@@ -175,7 +175,8 @@ impl Store {
         self.exchange.pulls.next_full = now + PULL_INTERVAL;
 
         if !std::mem::replace(&mut self.exchange.pulls.has_begun, true) {
-            let (exchange, mut sources) = (&mut self.exchange, Vec::new());
+            let exchange = &mut self.exchange;
+            let mut sources = Vec::new();
             // Replies are matched by peer, so a peer must not get a second request.
             let busy: Vec<MemberId> = exchange.pulls.in_flight.keys().copied().collect();
             exchange.peers.sample(&mut exchange.random, NEWCOMER_PULLS, &busy, &mut sources);
@@ -297,7 +298,8 @@ impl Store {
         self.exchange.pulls.sources.forget_failures(peer);
 
         let is_news = matches!(pull, Pull::Items { is_news: true, .. });
-        let (mut applied, mut has_all) = (false, true);
+        let mut applied = false;
+        let mut has_all = true;
         for update in &reply.updates {
             // News must be passed on, whichever request has fetched it.
             let wanted = self.exchange.pulls.wanted.get(&update.id());

@@ -121,7 +121,8 @@ impl MemberFacts {
 
     /// Adds a claim to the hashes, or removes it from them.
     fn toggle_hash(&mut self, claim: Claim) {
-        let (bucket, hash) = (bucket(claim.id), Facts::claim_hash(claim));
+        let bucket = bucket(claim.id);
+        let hash = Facts::claim_hash(claim);
         self.buckets[bucket] ^= hash;
         if claim.status() == Status::Failed {
             self.failure_buckets[bucket] ^= hash;

@@ -50,7 +50,8 @@ pub(crate) struct Outgoing {
 impl Outgoing {
     pub(crate) fn new(to: SocketAddr, peer: Option<MemberId>, body: Body) -> Outgoing {
         let tunnel = Tunnel::IfNeeded;
-        let (may_gossip, is_urgent_only) = (true, false);
+        let may_gossip = true;
+        let is_urgent_only = false;
         Outgoing {
             to,
             peer,

@@ -42,7 +42,8 @@ impl Context<'_> {
 
     /// The target of a relayed ping answered.
     pub(crate) fn forward_ack(&mut self, sender: RelayFor, ack: &Ack) {
-        let (responder, not_me) = (Some(ack.responder), ack.not_me);
+        let responder = Some(ack.responder);
+        let not_me = ack.not_me;
         let body = Body::Ack { nonce: sender.nonce, responder, not_me };
         self.send(Outgoing::new(sender.address, Some(sender.id), body));
     }

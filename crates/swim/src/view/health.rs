@@ -72,7 +72,8 @@ impl HealthState {
         let live = shared.table.live_len();
         let silent = if shared.isolated { live.saturating_sub(1) } else { silent };
         let present = live.saturating_sub(silent);
-        let (missing, cut_off) = (shared.lost.len() + silent, together + silent);
+        let missing = shared.lost.len() + silent;
+        let cut_off = together + silent;
         let cause = match missing {
             0 => None,
             _ if shared.isolated => Some(MissingCause::Isolated),

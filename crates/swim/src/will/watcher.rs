@@ -71,8 +71,8 @@ impl Watcher {
         in_order: bool,
     ) -> Option<PortProbe> {
         let (will, instance) = self.kept.remove(&id).filter(|_| in_order)?;
-        let (life, address) =
-            (live_life(cx, &will, instance)?, cx.table.peer_address(will.member())?);
+        let life = live_life(cx, &will, instance)?;
+        let address = cx.table.peer_address(will.member())?;
         let probe = PortProbe { will, life, address, id, began: cx.now, attempts: 0, due: cx.now };
         self.probes.push(probe);
         Some(probe)

@@ -38,7 +38,8 @@ where
 {
     let mut ticks = interval(Duration::from_secs(1) / rate);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let (begun, mut open) = (Instant::now(), JoinSet::new());
+    let begun = Instant::now();
+    let mut open = JoinSet::new();
     let mut tally = Tally::default();
 
     loop {

@@ -11,7 +11,7 @@ use super::encryption::Sealing;
 use super::endpoint::Endpoint;
 use super::event_log::EventLog;
 use super::first_quorum::FirstQuorum;
-use super::join_attempts::JoinAttempts;
+use super::join::JoinAttempts;
 use super::presence_report::PresenceReport;
 use super::publisher::Publisher;
 use super::report_window::ReportWindow;

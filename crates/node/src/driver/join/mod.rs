@@ -1,11 +1,15 @@
 //! The driver's steps that find the cluster: seeds, the advertised address, and their answers.
 
+mod open_attempts;
+mod seed_choice;
+
 use std::net::SocketAddr;
 
 use headcount_state::Time;
 use headcount_swim::SeedError;
 use tokio::time::Instant;
 
+pub(crate) use self::open_attempts::JoinAttempts;
 use super::Driver;
 use crate::discovery::seeds::ResolvedSeeds;
 use crate::transport::Transport;

@@ -8,7 +8,7 @@ use headcount_swim::{SeedError, StreamId, StreamOpen};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
-use super::seed_search::{NextSeeds, SeedSearch};
+use super::seed_choice::{NextSeeds, SeedSearch};
 use crate::discovery::seeds::ResolvedSeeds;
 use crate::presence::SeedList;
 use crate::problem::seeds::{SeedProblems, seed_is_itself};

@@ -33,6 +33,15 @@ pub(crate) enum SeedList {
     Others,
 }
 
+/// The members that count towards a join.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SeenMembers {
+    /// This node knows no other host.
+    Alone,
+    /// The number of live members, this node included.
+    Live(usize),
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// `first_peer` is when this node first knew another member.
@@ -125,7 +134,8 @@ impl Join {
         }
     }
 
-    pub(super) fn sees_members(&mut self, now: Time, live: usize, awaits_table: bool) {
+    pub(super) fn sees_members(&mut self, now: Time, seen: SeenMembers, awaits_table: bool) {
+        let SeenMembers::Live(live) = seen else { return };
         self.awaited_members.take_if(|awaited| live >= *awaited);
         if live > 1
             && let Phase::Searching { first_peer } = &mut self.phase
@@ -175,9 +185,9 @@ mod tests {
     fn a_refused_node_has_not_joined_although_it_knows_members() {
         let mut join = first_join(0);
         let refused = Err(SeedError::Rejected { code: RefuseCode::Other, detail: String::new() });
-        join.sees_members(START, 2, false);
+        join.sees_members(START, SeenMembers::Live(2), false);
         join.seed_answered(&refused);
-        join.sees_members(START, 2, false);
+        join.sees_members(START, SeenMembers::Live(2), false);
         assert!(!join.is_complete());
         join.seed_answered(&Ok(3));
         join.seed_answered(&refused);
@@ -188,7 +198,7 @@ mod tests {
     fn a_node_that_knows_a_peer_waits_for_the_table_of_a_connected_seed_until_the_timeout() {
         let mut join = first_join(0);
         for second in 0..=5 {
-            join.sees_members(START + SECOND * second, 2, true);
+            join.sees_members(START + SECOND * second, SeenMembers::Live(2), true);
             assert_eq!(join.is_complete(), second == 5);
         }
     }
@@ -197,7 +207,7 @@ mod tests {
     fn too_few_members_are_a_problem_from_the_join_until_all_were_seen_once() {
         let mut join = first_join(3);
         for (live, awaited) in [(1, None), (2, Some(3)), (3, None), (2, None)] {
-            join.sees_members(START, live, false);
+            join.sees_members(START, SeenMembers::Live(live), false);
             assert_eq!(join.awaited_members(), awaited);
         }
     }
@@ -221,7 +231,7 @@ mod tests {
         for seeds in [SeedList::Empty, SeedList::OnlySelf] {
             let mut join = first_join(0);
             assert_eq!(join.seeds_resolved(START, seeds), Some(seeds));
-            join.sees_members(START, 2, false);
+            join.sees_members(START, SeenMembers::Live(2), false);
             assert_eq!(join.seeds_resolved(START, seeds), None);
             let mut restarted = Join::new(JoinPlan::default(), true, Some(SECOND));
             assert_eq!(restarted.seeds_resolved(START, seeds), None);

@@ -1,4 +1,14 @@
-//! The driver's steps that find the cluster: seeds, the advertised address, and their answers.
+//! A join, from the seeds to readiness.
+//!
+//! 1. `discovery/seeds.rs` resolves the seeds in a task of its own. `handle_resolved_seeds` takes the addresses.
+//! 2. `seed_choice.rs` chooses which addresses to try next, and `search_seeds` asks the engine to join through them.
+//! 3. `open_attempts.rs` follows each attempt until it ends. It answers the callers of `Node::join`, and keeps the reason
+//!    for each seed that fails.
+//! 4. The engine exchanges the member tables, and emits `Event::Seed`. `retry_join` starts again if the answer is not
+//!    final, as when it shows that this node must advertise another address.
+//! 5. `handle_seed_answer` and `count_members` tell `presence/join.rs`, which decides when the join is complete, or when
+//!    this node founds a cluster instead.
+//! 6. The driver publishes the members, and then the readiness.
 
 mod open_attempts;
 mod seed_choice;
@@ -12,6 +22,7 @@ use tokio::time::Instant;
 pub(crate) use self::open_attempts::JoinAttempts;
 use super::Driver;
 use crate::discovery::seeds::ResolvedSeeds;
+use crate::presence::SeenMembers;
 use crate::transport::Transport;
 
 /// Log filters name this released target, which differs from the module path.
@@ -113,14 +124,21 @@ impl<T: Transport> Driver<T> {
 
     /// Counts the published members, so `members()` is complete once `ready()` returns.
     pub(super) fn count_members(&mut self, now: Time) {
+        let live = self.engine.table().live_len();
         // An agent's own sessions do not show that it has found its cluster.
-        let is_alone = !self.publisher.is_ready() && !self.answers.shared.knows_other_host();
-        // A node that is itself a session counts, together with its agent.
-        let hosts = if is_alone { 1 } else { self.engine.independent_live_len().max(2) };
-        let live = self.engine.table().live_len().min(hosts);
+        let seen = if !self.publisher.is_ready() && !self.answers.shared.knows_other_host() {
+            SeenMembers::Alone
+        } else {
+            // A node that is itself a session counts, together with its agent.
+            SeenMembers::Live(live.min(self.engine.independent_live_len().max(2)))
+        };
+        self.presence.sees_members(now, seen, self.join_attempts.awaits_table());
 
-        self.presence.sees_members(now, live, self.join_attempts.awaits_table());
-        self.join_attempts
-            .report_too_few(self.presence.awaited_members().map(|awaited| (live, awaited)));
+        let counted = match seen {
+            SeenMembers::Alone => live.min(1),
+            SeenMembers::Live(count) => count,
+        };
+        let too_few = self.presence.awaited_members().map(|awaited| (counted, awaited));
+        self.join_attempts.report_too_few(too_few);
     }
 }

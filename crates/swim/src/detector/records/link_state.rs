@@ -254,3 +254,128 @@ impl LinkState {
         self.has_failed_measurement
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const SEC: Duration = Duration::from_secs(1);
+    const TIMING: Timing = Timing { period: SEC, detection_time: Duration::from_secs(5) };
+
+    fn at(second: u32) -> Time {
+        Time::ZERO + SEC * second
+    }
+
+    fn silent() -> LinkState {
+        let mut state = LinkState::new();
+        state.pinged(at(0), at(5));
+        state
+    }
+
+    fn bad(fault: LinkFault) -> LinkState {
+        let mut state = LinkState::new();
+        state.measurement_began(at(0));
+        state.measurement_failed(at(5), fault, true);
+        state
+    }
+
+    #[test]
+    fn a_silence_counts_from_its_first_ping_and_is_overdue_after_13_periods() {
+        let mut state = silent();
+        state.pinged(at(3), at(8));
+        assert_eq!((1..20).find(|second| state.count_period(at(*second), &TIMING)), Some(13));
+        assert!(!state.is_unreachable());
+
+        state.become_overdue();
+        assert!(state.is_unreachable());
+        assert!(!state.count_period(at(14), &TIMING));
+    }
+
+    #[test]
+    fn an_ack_ends_every_silence_and_a_vouch_only_a_waiting_one() {
+        type Transition = fn(&mut LinkState);
+        let stages: [(Transition, bool); 4] = [
+            (|_| {}, false),
+            (LinkState::swept, true),
+            (LinkState::become_overdue, true),
+            (|state| state.await_ack(at(1)), true),
+        ];
+        for (enter, outlasts_vouch) in stages {
+            let mut state = silent();
+            enter(&mut state);
+            state.vouched();
+            assert_eq!(state.has_silence(), outlasts_vouch);
+            state.acked();
+            assert!(!state.has_silence() && !state.is_unreachable());
+        }
+    }
+
+    #[test]
+    fn a_sweep_does_not_make_an_overdue_member_reachable() {
+        let mut state = silent();
+        state.become_overdue();
+        state.swept();
+        assert!(state.is_unreachable());
+    }
+
+    #[test]
+    fn a_failed_measurement_marks_the_link_only_if_the_link_is_to_blame() {
+        for is_to_blame in [false, true] {
+            let mut state = LinkState::new();
+            state.measurement_failed(at(5), LinkFault::Loss, is_to_blame);
+            assert!(state.has_failed_measurement());
+            assert_eq!(state.is_unreachable(), is_to_blame);
+        }
+    }
+
+    #[test]
+    fn a_member_is_unreachable_until_both_its_silence_and_its_bad_link_have_ended() {
+        let ends = [LinkState::acked, LinkState::enough_acks];
+        for first in 0..2 {
+            let mut state = bad(LinkFault::Cut);
+            state.await_ack(at(6));
+            ends[first](&mut state);
+            assert!(state.is_unreachable());
+            ends[1 - first](&mut state);
+            assert!(!state.is_unreachable());
+        }
+    }
+
+    #[test]
+    fn heavy_loss_ends_only_with_a_second_good_measurement_if_proof_is_needed() {
+        let mut state = bad(LinkFault::HeavyLoss);
+        state.measurement_passed(false, true);
+        assert_eq!(state.bad_since(), Some(at(5)));
+        state.measurement_passed(false, true);
+        assert!(!state.is_unreachable());
+
+        let mut state = bad(LinkFault::HeavyLoss);
+        state.measurement_passed(false, false);
+        assert!(!state.is_unreachable());
+    }
+
+    #[test]
+    fn only_the_measurement_that_marks_a_link_decides_whether_it_is_cut() {
+        use LinkFault::{Cut, HeavyLoss};
+        for (first, second, is_cut) in [(Cut, HeavyLoss, true), (HeavyLoss, Cut, false)] {
+            let mut state = bad(first);
+            state.measurement_failed(at(35), second, true);
+            assert_eq!((state.is_cut(), state.bad_since()), (is_cut, Some(at(5))));
+        }
+    }
+
+    #[test]
+    fn the_next_measurement_needs_no_pause_after_a_cut_has_healed() {
+        use LinkFault::{Cut, Loss};
+        for (fault, has_healed, pauses) in
+            [(Cut, true, false), (Cut, false, true), (Loss, true, true)]
+        {
+            let mut state = bad(fault);
+            state.enough_acks();
+            state.measurement_passed(has_healed, false);
+            assert_eq!(state.measured().is_some(), pauses);
+        }
+    }
+}

@@ -15,6 +15,16 @@ crates/swim/src
     lifecycle member
     config logging stats timers transport
 
+crates/swim/src/detector
+    inputs outputs
+    name_conflict
+    observers probe verification
+    condition parts suspicion
+    links rejoin
+    base
+    conclusion local_health own_history query_sender records
+    timing
+
 crates/node/src
     testing
     start
@@ -215,6 +225,18 @@ fn modules_import_only_from_lower_layers() {
         }
     }
     assert!(wrong.is_empty(), "against the layers in `LAYERS`: {wrong:#?}");
+}
+
+/// The scanner sees no import of `FailureDetector`, because the root of the folder defines it.
+#[test]
+fn the_parts_of_the_detector_and_their_base_do_not_name_the_detector() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/swim/src/detector");
+    for part in ["links", "rejoin", "records", "base.rs", "own_history.rs"] {
+        for file in files(&folder.join(part)) {
+            let source = fs::read_to_string(&file).expect("text");
+            assert!(!source.contains("FailureDetector"), "{}", file.display());
+        }
+    }
 }
 
 #[test]

@@ -6,17 +6,14 @@
 //!   decision.rs          ├─ half of the detection time ──> suspect
 //!                        └─ all of it, and nobody vouches ──> failed
 //!   trust.rs          the verdict of another member is accepted, or verified first
-//!   silence.rs        a member that stays silent without a verdict becomes unreachable
-//!   sweep.rs          a node with one bad link tries all its links
 //!   neighbor.rs       a member that reaches both sides of a cut is asked too
 //!   link_test.rs      some vouch and some do not, or a suspicion was refuted: all vote on the link
-//!   measurement.rs    ten pings show whether this node's own link to a member is bad
 //!   closed_ports.rs   fast crash detection
-//!   damping.rs        a node that fails repeatedly takes no work for a while
-//!   backoff.rs        a node with a lossy link waits before it rejoins
-//!   inbound.rs        so does a node that hears others, and that nobody reaches
 //! ```
-//! Begin with `lost_ping.rs`. `timing.rs` has the durations, and the numbers that several files share.
+//! Two parts complete it. `../links/` finds the members that are unreachable from this node, and `../rejoin/` decides
+//! when this node returns after its own failure. Their rules are listed here too.
+//!
+//! Begin with `lost_ping.rs`. `../timing.rs` has the durations, and the numbers that several files share.
 //! `docs/detection.md` states the guarantees. D is the detection time, and T the period.
 //!
 //! Only acks show that a member is alive, because a member that cannot receive may still send. A node that cannot trust its
@@ -25,7 +22,7 @@
 //! # Rules
 //! Each rule has its reason, and the test that fails without it: a scenario in `simulations/scenarios`, a regression in
 //! `simulations/regressions`, a row of `headcount-lab detect`, or a test in `crates/swim/tests/it`. A new rule needs
-//! such an entry, and replaces the rule that it improves on. `../link.rs` has the rules for ping timeouts, and
+//! such an entry, and replaces the rule that it improves on. `../records/link.rs` has the rules for ping timeouts, and
 //! `trust.rs` says which observers are *credible*.
 //!
 //! ## Pinging

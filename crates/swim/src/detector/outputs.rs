@@ -139,7 +139,8 @@ impl FailureDetector {
     pub(crate) fn usual_strain(&self, now: Time, detection_time: Duration) -> f32 {
         let subjects = &self.watch.subjects;
         let links = subjects.iter().filter_map(|subject| Some(&self.records.known(*subject)?.link));
-        let (mut calm, mut strains) = (0, Vec::new());
+        let mut calm = 0;
+        let mut strains = Vec::new();
         for strain in links.map(|link| link.strain(now, detection_time)) {
             if strain > 0.0 {
                 strains.push(strain);

@@ -184,7 +184,9 @@ impl Congestion {
     ///
     /// As in TCP, a ping is lost only once a later ping is answered. So the silence of a stalled peer does not count.
     fn examine(&mut self, now: Time, period: Duration) {
-        let (mut slow_peers, mut slow, mut lost) = (BTreeSet::new(), 0, 0);
+        let mut slow_peers = BTreeSet::new();
+        let mut slow = 0;
+        let mut lost = 0;
         for ping in self.history.iter().rev() {
             if ping.is_answered {
                 slow_peers.insert(ping.peer);

@@ -117,7 +117,8 @@ impl FailureDetector {
         if cx.streams.probes() >= cx.stream_limit(id, PROBES_MAX) || !cx.pay_for_stream(id) {
             return;
         }
-        let (timeout, patience) = (self.answer_time(cx, id), self.timing.detection_time);
+        let timeout = self.answer_time(cx, id);
+        let patience = self.timing.detection_time;
         let Some(ping) = cx.prepare_ping(id, purpose, timeout, patience) else {
             return;
         };

@@ -101,8 +101,11 @@ impl Rejoin {
             base.conclude(Conclusion::NotReached);
         }
         if update.claim.status() == Status::Failed {
-            let (claim, reason) = (update.clone(), Reason::Silent);
-            base.conclude(Conclusion::BackOff { claim, reason, wait: base.timing.period });
+            base.conclude(Conclusion::BackOff {
+                claim: update.clone(),
+                reason: Reason::Silent,
+                wait: base.timing.period,
+            });
         }
         true
     }

@@ -91,7 +91,14 @@ pub(crate) fn datagram_sent(
     address: SocketAddr,
     bytes: usize,
 ) {
-    tracing::trace!(target: MESSAGES, kind = %kind(body), peer = peer.map(|id| display(name(table, id))), %address, bytes, "sent a datagram");
+    tracing::trace!(
+        target: MESSAGES,
+        kind = %kind(body),
+        peer = peer.map(|id| display(name(table, id))),
+        %address,
+        bytes,
+        "sent a datagram"
+    );
 }
 
 #[inline]

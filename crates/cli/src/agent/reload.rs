@@ -56,7 +56,8 @@ async fn apply(
         Ok(Some(update)) => update,
         Ok(None) => {
             tracing::info!(
-                parent: crate::agent::log::node(), "SIGHUP: this agent has no --config; it reads files of seeds and keys when they change{ticket}"
+                parent: crate::agent::log::node(),
+                "SIGHUP: this agent has no --config; it reads files of seeds and keys when they change{ticket}"
             );
             return Ok(());
         }

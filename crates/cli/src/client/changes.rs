@@ -36,7 +36,14 @@ impl Polled {
     /// The events since an earlier view, as the documents of `GET /v1/events`.
     pub(crate) fn events_since(&self, earlier: &Polled, at_ms: u64) -> Vec<Value> {
         let (before, after) = (&earlier.view, &self.view);
-        let document = |event: &str, text: String, member: Option<&MemberView>| json!({"event": event, "at_ms": at_ms, "text": text, "member": member});
+        let document = |event: &str, text: String, member: Option<&MemberView>| {
+            json!({
+                "event": event,
+                "at_ms": at_ms,
+                "text": text,
+                "member": member
+            })
+        };
 
         let mut listed: BTreeMap<&str, &MemberView> =
             before.members.iter().map(|it| (&*it.name, it)).collect();
@@ -90,9 +97,14 @@ impl Polled {
             "cluster health went from {from} to {level}: {present} of {} members are up",
             present.saturating_add(*missing)
         );
-        Some(
-            json!({"event": "health_changed", "text": text, "from": from, "level": level, "present": present, "missing": missing}),
-        )
+        Some(json!({
+            "event": "health_changed",
+            "text": text,
+            "from": from,
+            "level": level,
+            "present": present,
+            "missing": missing
+        }))
     }
 
     fn quorum_since(&self, earlier: &Polled) -> Option<Value> {

@@ -47,7 +47,13 @@ pub(crate) struct TicketArgs {
 
     /// Address of a member to join through; may be repeated. Include the first member. Optional with --key-file,
     /// for agents that have another source of seeds
-    #[arg(long, value_name = "HOST:PORT", required_unless_present_any = ["from", "key_file"], value_delimiter = ',', value_parser = input::host_port)]
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        required_unless_present_any = ["from", "key_file"],
+        value_delimiter = ',',
+        value_parser = input::host_port
+    )]
     seed: Vec<String>,
 
     /// Name of the cluster. Default: headcount

@@ -88,7 +88,14 @@ pub(crate) struct Args {
 
     /// Keeps silent members in the file while a network partition is likely, and lists members with a failing check if
     /// none serves. Default: on for --serving with the templates nginx and haproxy, unless --allow-empty is given
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        value_name = "BOOL",
+        default_missing_value = "true",
+        value_parser = input::boolean
+    )]
     fail_open: Option<bool>,
 
     /// Reports members that the agent cannot reach as failed, even if the agent is isolated. For alerts and Serf

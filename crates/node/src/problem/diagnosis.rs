@@ -464,7 +464,8 @@ fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem
     if member.has_lost_datagrams() {
         let message = "no UDP passes between it and this node, and TCP does";
         let remedy = format!(
-            "open port {port} for UDP in both directions, and use one family of addresses; if one of the two was restored from a snapshot of a virtual machine, restart it"
+            "open port {port} for UDP in both directions, and use one family of addresses; \
+             if one of the two was restored from a snapshot of a virtual machine, restart it"
         );
         return Some(Problem::public(ProblemKind::NoDatagrams, message, remedy));
     }

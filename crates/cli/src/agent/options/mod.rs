@@ -72,7 +72,14 @@ pub(crate) struct Options {
     bind: Option<String>,
 
     /// Uses TCP alone, for networks that block UDP. The same on every member
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        value_name = "BOOL",
+        default_missing_value = "true",
+        value_parser = input::boolean
+    )]
     tcp_only: Option<bool>,
 
     /// Fast crash detection, which reports a killed process within milliseconds. Turn it off if a proxy carries all
@@ -115,7 +122,14 @@ pub(crate) struct Options {
     key_file: Option<PathBuf>,
 
     /// Uses no encryption: every host that reaches the agent can read and change the member list
-    #[arg(long, num_args = 0..=1, require_equals = true, value_name = "BOOL", default_missing_value = "true", value_parser = input::boolean)]
+    #[arg(
+        long,
+        num_args = 0..=1,
+        require_equals = true,
+        value_name = "BOOL",
+        default_missing_value = "true",
+        value_parser = input::boolean
+    )]
     plain: Option<bool>,
 
     /// The ticket itself. Only the environment has one.

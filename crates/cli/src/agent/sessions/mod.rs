@@ -270,7 +270,13 @@ impl Sessions {
         let node = builder.start().await?;
         node.borrow_settings_of(agent).await?;
         let ttl = settings.ttl.unwrap_or(routes::DEFAULT_TTL);
-        tracing::info!(parent: crate::agent::log::node(), session = id, address = %node.address(), ttl_s = ttl.as_secs_f64(), "session created");
+        tracing::info!(
+            parent: crate::agent::log::node(),
+            session = id,
+            address = %node.address(),
+            ttl_s = ttl.as_secs_f64(),
+            "session created"
+        );
         Ok(Live { node, ttl, expires: Instant::now() + ttl, published })
     }
 

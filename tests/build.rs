@@ -1,4 +1,5 @@
-//! Lets more end-to-end tests run side by side than a small machine has cores, because they mostly wait.
+//! Lets more end-to-end tests run side by side than a small machine has cores, because they mostly
+//! wait.
 
 /// Few enough that two cores still serve the leases and detection times of all running tests.
 const THREADS_MIN: usize = 4;

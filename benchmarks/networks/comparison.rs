@@ -37,7 +37,8 @@ struct Cluster {
 struct Outcome {
     product: Product,
     network: &'static str,
-    /// Seconds until the last survivor reported the failure. Infinite if one did not within the limit.
+    /// Seconds until the last survivor reported the failure. Infinite if one did not within the
+    /// limit.
     seconds: f64,
     false_failures: usize,
 }
@@ -116,7 +117,8 @@ fn side_by_side<T: Send, R: Send>(
     })
 }
 
-/// New clusters of both products on all networks lose a host at the same moment, so all have the same load.
+/// New clusters of both products on all networks lose a host at the same moment, so all have the
+/// same load.
 fn round(number: usize, key: &str) -> Vec<Outcome> {
     let say = |text: &str| eprintln!("round {number} of {ROUNDS}: {text}");
     let pairs = NETWORKS.map(|network| [(Product::Headcount, network), (Product::Serf, network)]);

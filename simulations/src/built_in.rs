@@ -6,7 +6,8 @@ macro_rules! scenarios {
     };
 }
 
-/// The scenarios that come with the simulator: the name of each, and its text for [`crate::Scenario::from_toml`].
+/// The scenarios that come with the simulator: the name of each, and its text for
+/// [`crate::Scenario::from_toml`].
 pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
     "adaptive-period",
     "address-change",

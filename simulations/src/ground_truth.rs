@@ -258,7 +258,8 @@ impl GroundTruth {
         self.changes
     }
 
-    /// The changes after this time were negligible, so the time to converge or calm down still counts from it.
+    /// The changes after this time were negligible, so the time to converge or calm down still
+    /// counts from it.
     pub(crate) fn ignore_changes_after(&mut self, at: Time) {
         self.last_change = at;
     }

@@ -1,6 +1,7 @@
 //! A deterministic simulator for Headcount clusters.
 //!
-//! This crate is meant for users who build scenarios in Rust. `headcount sim` runs scenario files without any code.
+//! This crate is meant for users who build scenarios in Rust. `headcount sim` runs scenario files
+//! without any code.
 //!
 //! It runs thousands of real [`headcount_swim::Engine`]s in one thread, in virtual time, on the
 //! real bytes that they send. A scenario makes the network lose, delay and cut messages, and makes

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 
-/// How often faults affected a node in each state, by kind of fault and by state. A node may be in several states at
-/// once. `simulation/cluster/faults/node_states.rs` defines the states.
+/// How often faults affected a node in each state, by kind of fault and by state. A node may be in
+/// several states at once. `simulation/cluster/faults/node_states.rs` defines the states.
 pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
 /// The detail of a skipped check begins with this. [`Check`] was released without a field for it.
@@ -64,8 +64,8 @@ pub struct Report {
     pub trace_hash: String,
     /// Results of all checks.
     pub checks: Vec<Check>,
-    /// Measurements by name. Names end in their unit. The metrics that this table omits count messages and events over all
-    /// nodes, mostly like the counters of real nodes.
+    /// Measurements by name. Names end in their unit. The metrics that this table omits count
+    /// messages and events over all nodes, mostly like the counters of real nodes.
     ///
     /// | metric | meaning |
     /// |---|---|

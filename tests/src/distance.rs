@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::host::{Host, ip};
 use crate::namespace::Namespace;
 
-/// Creates a network interface for each name, and passes each frame to all others after a delay. Ends with its standard
-/// input, and so with the test.
+/// Creates a network interface for each name, and passes each frame to all others after a delay.
+/// Ends with its standard input, and so with the test.
 const RELAY: &str = r#"
 import fcntl, heapq, os, select, struct, sys, time
 
@@ -45,7 +45,8 @@ while True:
 pub struct Distance(Child);
 
 impl Namespace {
-    /// Starts hosts as [`Namespace::hosts`] does. Whatever they send takes `delay` to arrive. Needs Python.
+    /// Starts hosts as [`Namespace::hosts`] does. Whatever they send takes `delay` to arrive. Needs
+    /// Python.
     pub fn distant_hosts<const N: usize>(
         &self,
         delay: Duration,

@@ -19,7 +19,8 @@ pub fn get_as(accept: &str, agent: &str, path: &str) -> (u16, String) {
     (status, body)
 }
 
-/// Sends a request with further header lines, each of which ends with CRLF. Returns the status, the headers and the body.
+/// Sends a request with further header lines, each of which ends with CRLF. Returns the status, the
+/// headers and the body.
 pub fn exchange(
     agent: &str,
     host: &str,

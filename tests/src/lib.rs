@@ -1,4 +1,5 @@
-//! Helpers of the end-to-end tests and of the CLI's tests: the program, agent processes and network namespaces.
+//! Helpers of the end-to-end tests and of the CLI's tests: the program, agent processes and network
+//! namespaces.
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 
@@ -38,7 +39,8 @@ pub use usage::Usage;
 
 use std::time::{Duration, Instant};
 
-/// The deadline of a command or a request. Far longer than any test needs, so that only a hang exceeds it.
+/// The deadline of a command or a request. Far longer than any test needs, so that only a hang
+/// exceeds it.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Waits until `done`. Panics with `what` after 90 s, which is far longer than any wait takes on a

@@ -29,7 +29,8 @@ pub fn in_namespace(test: &str, body: impl FnOnce(&Namespace)) {
     command.args(["netns", "exec", &name]);
     command.arg(std::env::current_exe().expect("the test binary has a path"));
     command.args([test, "--nocapture", "--include-ignored"]).env(INSIDE, &ended);
-    // The test harness does not capture the output of a process, so the cause of a failure would be lost among others.
+    // The test harness does not capture the output of a process, so the cause of a failure would be
+    // lost among others.
     let log = directory.path().join("log");
     if !std::env::args().any(|it| it == "--nocapture" || it == "--no-capture") {
         let file = File::create(&log).expect("a file");
@@ -116,8 +117,8 @@ impl Namespace {
         self.filter(&["meta l4proto tcp drop".to_owned()]);
     }
 
-    /// Sends the TCP connections for one port to another port of 127.0.0.1, as a service mesh does. Exempts those from
-    /// the address of the proxy.
+    /// Sends the TCP connections for one port to another port of 127.0.0.1, as a service mesh does.
+    /// Exempts those from the address of the proxy.
     pub fn redirect_tcp(&self, port: u16, to: u16, proxy: &str) {
         nft(&[
             "add table ip mesh; add chain ip mesh output { type nat hook output priority -100; }",

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex};
 use std::thread;
 
-/// Tests mostly wait, so two cores can run this many at once without expired leases or false failures.
+/// Tests mostly wait, so two cores can run this many at once without expired leases or false
+/// failures.
 const TURNS_MIN: usize = 4;
 
 /// This many tests fit into 1,024 file descriptors.
@@ -19,14 +20,14 @@ thread_local! {
     static TURN: Turn = Turn::take();
 }
 
-/// A cluster name unique to the calling thread. Members keep contacting a dead member's port, which another test may
-/// reuse; different names keep the two clusters from merging.
+/// A cluster name unique to the calling thread. Members keep contacting a dead member's port, which
+/// another test may reuse; different names keep the two clusters from merging.
 pub fn cluster_name() -> String {
     CLUSTER.with(|number| format!("t{}-{number}", std::process::id()))
 }
 
-/// Waits until the machine has room for the processes of the calling test, whatever the number of test threads. The
-/// test keeps its turn until it ends.
+/// Waits until the machine has room for the processes of the calling test, whatever the number of
+/// test threads. The test keeps its turn until it ends.
 pub(crate) fn await_turn() {
     // A test's thread has the test's path as its name. Its helper threads share its turn.
     if thread::current().name().is_some_and(|name| name.contains("::")) {

@@ -6,12 +6,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-/// Sends a signal by name, and waits until a `STOP` has taken effect. Returns whether the process exists.
+/// Sends a signal by name, and waits until a `STOP` has taken effect. Returns whether the process
+/// exists.
 pub fn signal(name: &str, process: u32) -> bool {
     signal_all(name, &[process])
 }
 
-/// Like [`signal`], but signals all processes before it waits for any. Returns whether they all exist.
+/// Like [`signal`], but signals all processes before it waits for any. Returns whether they all
+/// exist.
 pub fn signal_all(name: &str, processes: &[u32]) -> bool {
     let signal = match name {
         "CONT" => Signal::CONT,
@@ -29,7 +31,8 @@ pub fn signal_all(name: &str, processes: &[u32]) -> bool {
     sent == processes.len()
 }
 
-/// Whether a process exists and has not exited. In a container, an orphan may stay a zombie forever.
+/// Whether a process exists and has not exited. In a container, an orphan may stay a zombie
+/// forever.
 pub fn runs(process: u32) -> bool {
     !matches!(state_and_parent(process), Some(('Z', _))) && test_kill_process(pid(process)).is_ok()
 }
@@ -47,8 +50,9 @@ pub fn children(process: u32) -> Vec<u32> {
     ids.filter(|id| state_and_parent(*id).is_some_and(|(_, parent)| parent == process)).collect()
 }
 
-/// Waits until a process has stopped or exited. SIGSTOP takes effect only when the thread that receives it is
-/// scheduled, and the other threads keep running until then. Returns at once without `/proc`.
+/// Waits until a process has stopped or exited. SIGSTOP takes effect only when the thread that
+/// receives it is scheduled, and the other threads keep running until then. Returns at once without
+/// `/proc`.
 fn await_stop(process: u32) {
     let begun = Instant::now();
     while !matches!(state_and_parent(process), None | Some(('T' | 'Z', _))) {

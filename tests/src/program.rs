@@ -7,7 +7,8 @@ use std::time::SystemTime;
 
 use crate::parallel::await_turn;
 
-/// Path of the program. Built with the profile of this test, unless `HEADCOUNT_PROGRAM` has the absolute path of one.
+/// Path of the program. Built with the profile of this test, unless `HEADCOUNT_PROGRAM` has the
+/// absolute path of one.
 pub fn program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     await_turn();
@@ -51,7 +52,8 @@ fn is_fresh(program: &Path, root: &Path) -> bool {
     let crates = root.join("crates").read_dir().into_iter().flatten().flatten();
     let packages = crates.map(|entry| entry.path()).filter(|path| !path.ends_with("python"));
     let packages = packages.chain([root.join("simulations")]);
-    // Only what cargo compiles into the program: it would not build the program again for any other file.
+    // Only what cargo compiles into the program: it would not build the program again for any other
+    // file.
     let is_example = program.parent().is_some_and(|folder| folder.ends_with("examples"));
     let parts = ["Cargo.toml", "src", if is_example { "examples" } else { "scenarios" }];
     let sources = packages.flat_map(|package| parts.map(|part| package.join(part)));

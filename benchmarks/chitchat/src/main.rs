@@ -3,26 +3,27 @@
 //! ```text
 //! cargo run --release --manifest-path benchmarks/chitchat/Cargo.toml -- [--nodes 100] [--keys 100] [--json]
 //! ```
-//! The clusters run one after the other in a network namespace of their own, so no other traffic is counted. A node is
-//! this program with the subcommand `node`. Linux only, with `unshare` and `ip`.
+//! The clusters run one after the other in a network namespace of their own, so no other traffic is
+//! counted. A node is this program with the subcommand `node`. Linux only, with `unshare` and `ip`.
 //!
-//! Each node is a single-threaded process that gossips once per second, with three seeds and no encryption. Keys have
-//! 24 bytes, and values have 100 bytes. A run changes 20 keys and lets 5 nodes join. Byte counts include all headers,
-//! at an MTU of 1,500. Use an idle machine.
+//! Each node is a single-threaded process that gossips once per second, with three seeds and no
+//! encryption. Keys have 24 bytes, and values have 100 bytes. A run changes 20 keys and lets 5
+//! nodes join. Byte counts include all headers, at an MTU of 1,500. Use an idle machine.
 //!
 //! The results in `docs/measurements/chitchat.md` have these causes:
 //!
-//! - When idle, chitchat sends a digest of all nodes, which V1 compresses. Headcount sends a single hash.
+//! - When idle, chitchat sends a digest of all nodes, which V1 compresses. Headcount sends a single
+//!   hash.
 //! - chitchat sends a change with its next gossip round. Headcount sends it at once.
-//! - chitchat sends the state to a joining node in datagrams of 64 KB. Headcount uses a TCP stream. chitchat's catch-up
-//!   callback is not measured.
+//! - chitchat sends the state to a joining node in datagrams of 64 KB. Headcount uses a TCP stream.
+//!   chitchat's catch-up callback is not measured.
 //! - Only chitchat compresses values, which saves a quarter of their size here.
 //!
-//! For steady writes, each node rewrites 20 keys every 5 s, and 300 of these writes are timed. Each node must receive
-//! about 50,000 bytes of keys and values per second. A write of this size does not fit into one of Headcount's
-//! datagrams, so nodes fetch it over TCP, with up to ten requests per second. That is faster than chitchat's gossip,
-//! but takes more CPU time, and more bytes than V1. The 100 nodes need 1.9 cores together, so expect longer times if
-//! less is available.
+//! For steady writes, each node rewrites 20 keys every 5 s, and 300 of these writes are timed. Each
+//! node must receive about 50,000 bytes of keys and values per second. A write of this size does
+//! not fit into one of Headcount's datagrams, so nodes fetch it over TCP, with up to ten requests
+//! per second. That is faster than chitchat's gossip, but takes more CPU time, and more bytes than
+//! V1. The 100 nodes need 1.9 cores together, so expect longer times if less is available.
 
 mod cluster;
 mod node;
@@ -108,7 +109,8 @@ fn isolate() -> Result<()> {
         if !attempt.status().context("the program `unshare` is needed")?.success() {
             continue;
         }
-        // Packets as on Ethernet. Without the limit of segments, TCP packets on loopback have up to 64 KiB.
+        // Packets as on Ethernet. Without the limit of segments, TCP packets on loopback have up to
+        // 64 KiB.
         let script = r#"ip link set lo mtu 1500 gso_max_segs 1 up && exec "$0" --isolated "$@""#;
         let mut isolated = Command::new("unshare");
         isolated.args(options).args(["sh", "-c", script]).arg(std::env::current_exe()?);

@@ -1,8 +1,8 @@
 //! One node of a cluster, in a process of its own.
 //!
-//! It prints `complete TIME` once it has the keys of all nodes. For each input line `COUNT VALUE` it rewrites its first
-//! COUNT keys, and the very first key gets VALUE. Once it sees such a value of any node, it prints `VALUE TIME`. It ends
-//! with its input.
+//! It prints `complete TIME` once it has the keys of all nodes. For each input line `COUNT VALUE`
+//! it rewrites its first COUNT keys, and the very first key gets VALUE. Once it sees such a value
+//! of any node, it prints `VALUE TIME`. It ends with its input.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -12,8 +12,8 @@ pub fn now() -> Duration {
     Duration::new(now.tv_sec.unsigned_abs(), u32::try_from(now.tv_nsec).unwrap_or(0))
 }
 
-/// Bytes of all packets on the loopback interface so far, with IP headers. The interface does not count Ethernet
-/// headers.
+/// Bytes of all packets on the loopback interface so far, with IP headers. The interface does not
+/// count Ethernet headers.
 pub fn network_bytes() -> Result<u64> {
     let interfaces = fs::read_to_string("/proc/net/dev")?;
     let loopback = interfaces.lines().find_map(|line| line.trim().strip_prefix("lo:"));

@@ -5,8 +5,9 @@ use crate::tally::Totals;
 
 /// How reliable an estimate is, by its number of samples.
 ///
-/// The levels reflect the width of the 95 % confidence interval. With fewer than five samples, the upper bound is more
-/// than seven times the lower bound. With twenty samples, it is 2.5 times the lower bound.
+/// The levels reflect the width of the 95 % confidence interval. With fewer than five samples, the
+/// upper bound is more than seven times the lower bound. With twenty samples, it is 2.5 times the
+/// lower bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Confidence {
     /// No samples, so there is no estimate.
@@ -44,7 +45,8 @@ impl Confidence {
 /// Mean time between failures: observed uptime divided by observed failures.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Mtbf {
-    /// The mean time between failures. `None` if no failure was observed, in which case only `at_least` is known.
+    /// The mean time between failures. `None` if no failure was observed, in which case only
+    /// `at_least` is known.
     pub mean: Option<Duration>,
     /// Number of failures.
     pub samples: u64,

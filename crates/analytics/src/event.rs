@@ -37,7 +37,8 @@ impl What {
         What::Unseen,
     ];
 
-    /// The name in lower case, as shown and as written to files. The text is the same in all releases.
+    /// The name in lower case, as shown and as written to files. The text is the same in all
+    /// releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             What::Joined => "joined",

@@ -1,10 +1,11 @@
 //! History of the members over weeks, as seen by one observer, and their reliability.
 //!
-//! This crate is meant for users. It works without a node, and [`headcount`](https://docs.rs/headcount) exports it as
-//! `headcount::analytics`.
+//! This crate is meant for users. It works without a node, and
+//! [`headcount`](https://docs.rs/headcount) exports it as `headcount::analytics`.
 //!
-//! A [`History`] records events with wall-clock timestamps, which the caller supplies. It keeps each member's recent
-//! events, and reduces older events to totals. Counts and durations therefore stay exact in bounded memory.
+//! A [`History`] records events with wall-clock timestamps, which the caller supplies. It keeps
+//! each member's recent events, and reduces older events to totals. Counts and durations therefore
+//! stay exact in bounded memory.
 //!
 //! ```text
 //!            joined, refuted, recovered, restarted            failed
@@ -50,11 +51,12 @@ struct Readme;
 /// Bounds of a [`History`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryLimits {
-    /// The maximum number of members with a history: at least 1, default 16,384. At the limit, the member that has been
-    /// gone longest is dropped, but still counts in the cluster's totals. If all members are live, the events of a new
-    /// member are refused and counted.
+    /// The maximum number of members with a history: at least 1, default 16,384. At the limit, the
+    /// member that has been gone longest is dropped, but still counts in the cluster's totals. If
+    /// all members are live, the events of a new member are refused and counted.
     pub members: usize,
-    /// The number of recent events kept for each member: at least 1, default 64. Older events are reduced to totals.
+    /// The number of recent events kept for each member: at least 1, default 64. Older events are
+    /// reduced to totals.
     pub events: usize,
 }
 
@@ -64,8 +66,8 @@ impl Default for HistoryLimits {
     }
 }
 
-/// The history of the cluster's members, as observed by one node. Only the time in which that node was running and
-/// connected counts as uptime or downtime.
+/// The history of the cluster's members, as observed by one node. Only the time in which that node
+/// was running and connected counts as uptime or downtime.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     limits: HistoryLimits,
@@ -95,8 +97,8 @@ impl History {
         self.watch.end_gap(at_ms);
     }
 
-    /// Records that the observing node stopped at the given time. Members that were up count as unseen until they are
-    /// seen again. Members that were down stay down.
+    /// Records that the observing node stopped at the given time. Members that were up count as
+    /// unseen until they are seen again. Members that were down stay down.
     pub fn stopped(&mut self, at_ms: u64) {
         let at_ms = self.advance_to(at_ms);
         self.watch.start_gap(at_ms);
@@ -112,8 +114,8 @@ impl History {
         }
     }
 
-    /// Records that the observing node lost contact with all members. The time until it reconnects counts as neither
-    /// uptime nor downtime.
+    /// Records that the observing node lost contact with all members. The time until it reconnects
+    /// counts as neither uptime nor downtime.
     pub fn isolated(&mut self, at_ms: u64) {
         let at_ms = self.advance_to(at_ms);
         self.watch.start_gap(at_ms);
@@ -124,16 +126,17 @@ impl History {
         self.started(at_ms);
     }
 
-    /// Records that the observing node is still running, so that the history shows when observation ended if the node
-    /// crashes.
+    /// Records that the observing node is still running, so that the history shows when observation
+    /// ended if the node crashes.
     pub fn watching(&mut self, at_ms: u64) {
         self.advance_to(at_ms);
     }
 
     /// Records an event of a member. `at_ms` is in Unix milliseconds.
     ///
-    /// Events may be recorded out of order, and are sorted by time. An event that predates all retained events is
-    /// treated as the oldest retained event. Events with equal times keep their order of arrival.
+    /// Events may be recorded out of order, and are sorted by time. An event that predates all
+    /// retained events is treated as the oldest retained event. Events with equal times keep their
+    /// order of arrival.
     pub fn record(
         &mut self,
         at_ms: u64,
@@ -162,8 +165,8 @@ impl History {
         self.members.get(&id)
     }
 
-    /// Reconstructs missed events: returns the events that would bring this history up to date with the current
-    /// members, given in `shown`.
+    /// Reconstructs missed events: returns the events that would bring this history up to date with
+    /// the current members, given in `shown`.
     pub fn missed<'a>(
         &self,
         shown: impl IntoIterator<Item = (&'a Name, Option<Instance>, Presence)>,

@@ -21,7 +21,8 @@ pub struct HistoryReport {
     pub gaps: u64,
     /// The cluster as a whole.
     pub cluster: ClusterReliability,
-    /// The reliability of each member, sorted by most failures, then by lowest availability, then by name.
+    /// The reliability of each member, sorted by most failures, then by lowest availability, then
+    /// by name.
     pub members: Vec<Reliability>,
 }
 
@@ -37,10 +38,11 @@ pub struct Reliability {
     pub presence: Presence,
     /// When the member was first seen, in Unix milliseconds.
     pub since_ms: u64,
-    /// The member's event counts, uptime and downtime. Methods such as [`Totals::mtbf`] derive estimates from these
-    /// totals.
+    /// The member's event counts, uptime and downtime. Methods such as [`Totals::mtbf`] derive
+    /// estimates from these totals.
     pub totals: Totals,
-    /// The member's ongoing outage. `None` if the member is not down, or is no longer expected to return.
+    /// The member's ongoing outage. `None` if the member is not down, or is no longer expected to
+    /// return.
     pub outage: Option<OutageNow>,
 }
 
@@ -52,7 +54,8 @@ pub struct OutageNow {
     pub since_ms: u64,
     /// How long the outage has been observed. Only this time counts as downtime.
     pub seen: Duration,
-    /// Whether the start of the outage was observed. If not, the outage does not count as a failure.
+    /// Whether the start of the outage was observed. If not, the outage does not count as a
+    /// failure.
     pub witnessed: bool,
 }
 

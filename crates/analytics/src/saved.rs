@@ -61,7 +61,8 @@ impl Unusable {
 }
 
 impl History {
-    /// Exports the history for storage, without the per-member data. Export that with [`History::save_members`].
+    /// Exports the history for storage, without the per-member data. Export that with
+    /// [`History::save_members`].
     pub fn save(&self) -> SavedHistory {
         SavedHistory {
             since_ms: self.since_ms,

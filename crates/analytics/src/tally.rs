@@ -31,7 +31,8 @@ impl Presence {
     /// All values.
     pub const ALL: [Presence; 4] = [Presence::Unseen, Presence::Up, Presence::Down, Presence::Left];
 
-    /// The name in lower case, as shown and as written to files. The text is the same in all releases.
+    /// The name in lower case, as shown and as written to files. The text is the same in all
+    /// releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             Presence::Unseen => "unseen",

@@ -1,10 +1,11 @@
-//! Calls under load: whether a burst succeeds, and what stuck calls cost another service and a leader.
+//! Calls under load: whether a burst succeeds, and what stuck calls cost another service and a
+//! leader.
 //!
 //! ```text
 //! ulimit -n 1024 && cargo bench -p headcount-arbiter --bench calls [-- SECONDS]
 //! ```
-//! Three voters and a leader run in this process, over encrypted connections on loopback. The leader makes all calls,
-//! to the voters in turn. Wall time, so run it on an idle machine.
+//! Three voters and a leader run in this process, over encrypted connections on loopback. The
+//! leader makes all calls, to the voters in turn. Wall time, so run it on an idle machine.
 
 #![allow(clippy::print_stdout, reason = "a program for the terminal")]
 

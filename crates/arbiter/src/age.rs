@@ -1,7 +1,7 @@
 //! The age of the Raft log.
 //!
-//! If all voters lose their logs, a leader may still hold a lease that the old log granted. So a new log grants a
-//! group's first lease only after one lease duration has passed.
+//! If all voters lose their logs, a leader may still hold a lease that the old log granted. So a
+//! new log grants a group's first lease only after one lease duration has passed.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ pub(crate) struct Age {
 }
 
 impl Age {
-    /// `saved` is the age that the last process saved. The first release saved none, and its logs count as old.
+    /// `saved` is the age that the last process saved. The first release saved none, and its logs
+    /// count as old.
     pub(crate) fn new(saved: Option<Duration>) -> Age {
         Age { counted: None, saved: saved.unwrap_or(Duration::MAX) }
     }
@@ -33,7 +34,8 @@ impl Age {
         self.counted.map_or(Duration::ZERO, |(from, age)| age.saturating_add(now.since(from)))
     }
 
-    /// Call this while there is a log. Returns the age if it must be saved: whenever it has doubled.
+    /// Call this while there is a log. Returns the age if it must be saved: whenever it has
+    /// doubled.
     pub(crate) fn advance(&mut self, now: Time) -> Option<Duration> {
         self.counted.get_or_insert((now, self.saved));
         let age = self.at(now);

@@ -62,8 +62,8 @@ impl<N: Network> Keeper for Client<N> {
     }
 }
 
-/// Sends a hedged request: to the voter at index `first`, then to one more voter per heartbeat, until a voter has an
-/// answer or `limit` has passed. Returns that voter's index and reply.
+/// Sends a hedged request: to the voter at index `first`, then to one more voter per heartbeat,
+/// until a voter has an answer or `limit` has passed. Returns that voter's index and reply.
 pub(crate) async fn ask_voters<'a, F, C>(
     voters: &'a Voters,
     first: usize,

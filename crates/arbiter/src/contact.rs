@@ -1,8 +1,9 @@
 //! An upper bound on when an earlier Raft leader last renewed a lease.
 //!
-//! A Raft leader renews a lease only after a majority has confirmed its leadership. Its successor is elected by a
-//! majority too, so at least one voter belongs to both. Each vote therefore says how long ago the voter last heard from
-//! a Raft leader. The successor counts all leases from the latest of these times.
+//! A Raft leader renews a lease only after a majority has confirmed its leadership. Its successor
+//! is elected by a majority too, so at least one voter belongs to both. Each vote therefore says
+//! how long ago the voter last heard from a Raft leader. The successor counts all leases from the
+//! latest of these times.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,10 +22,11 @@ pub(crate) struct Contact {
 
 #[derive(Debug, Default)]
 struct Last {
-    /// When this voter last heard from a Raft leader, or acted as one. Initially the start of the voter, because there
-    /// may have been contact just before a restart.
+    /// When this voter last heard from a Raft leader, or acted as one. Initially the start of the
+    /// voter, because there may have been contact just before a restart.
     heard: Time,
-    /// The last term in which this voter received a vote, and the latest `heard` among those who voted for it.
+    /// The last term in which this voter received a vote, and the latest `heard` among those who
+    /// voted for it.
     election: Option<(LeaderId, Time)>,
 }
 
@@ -38,7 +40,8 @@ impl Contact {
         Time::ZERO + self.started.elapsed()
     }
 
-    /// Call this before handling `AppendEntries`, and before this voter confirms its own Raft leadership.
+    /// Call this before handling `AppendEntries`, and before this voter confirms its own Raft
+    /// leadership.
     pub(crate) fn record_contact(&self) {
         let now = self.now();
         self.last().heard = now;
@@ -53,14 +56,16 @@ impl Contact {
         self.now().since(self.heard())
     }
 
-    /// Records a vote for this voter. `heard` is when this voter or the vote's sender last heard from a Raft leader.
+    /// Records a vote for this voter. `heard` is when this voter or the vote's sender last heard
+    /// from a Raft leader.
     pub(crate) fn record_vote(&self, leader: LeaderId, heard: Time) {
         let mut last = self.last();
         let earlier = last.election.filter(|(term, _)| *term == leader);
         last.election = Some((leader, earlier.map_or(heard, |(_, at)| at.max(heard))));
     }
 
-    /// No earlier Raft leader has renewed a lease after this time. An overestimate is safe: leases only expire later.
+    /// No earlier Raft leader has renewed a lease after this time. An overestimate is safe: leases
+    /// only expire later.
     pub(crate) fn last_renewal(&self, leader: LeaderId) -> Time {
         let election = self.last().election.filter(|(term, _)| *term == leader);
         // A single voter elects itself without a vote.

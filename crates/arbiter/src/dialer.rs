@@ -53,7 +53,8 @@ impl<N: Network> Peer<N> {
     }
 }
 
-/// Slightly less than openraft's timeout, so that the failure is recorded before openraft cancels the call.
+/// Slightly less than openraft's timeout, so that the failure is recorded before openraft cancels
+/// the call.
 fn limit(option: &RPCOption) -> Duration {
     option.hard_ttl() * 7 / 8
 }
@@ -115,7 +116,8 @@ impl<N: Network> RaftNetwork<Types> for Peer<N> {
         }
     }
 
-    /// A short, constant delay, so that a returning voter hears from the Raft leader before it starts an election.
+    /// A short, constant delay, so that a returning voter hears from the Raft leader before it
+    /// starts an election.
     fn backoff(&self) -> Backoff {
         Backoff::new(std::iter::repeat(self.peers.heartbeat))
     }

@@ -28,8 +28,8 @@ const UNLOCK_TIME: Duration = Duration::from_secs(5);
 
 /// A node's part in leader election: it is one of the voters, or a client that asks them.
 ///
-/// Agents, Python nodes and Rust nodes can be mixed in one cluster. Clones refer to the same voter or client. Like a
-/// [`Node`] handle, it keeps the node running.
+/// Agents, Python nodes and Rust nodes can be mixed in one cluster. Clones refer to the same voter
+/// or client. Like a [`Node`] handle, it keeps the node running.
 #[derive(Clone, Debug)]
 pub struct Elections {
     node: Node,
@@ -83,14 +83,16 @@ impl Elections {
     /// The name of the service on which voters answer. Do not use it for a service of your own.
     pub const SERVICE: &str = "arbiter";
 
-    /// Makes the node a voter until it stops. The Raft log is kept in `directory`, which is created if it is missing.
+    /// Makes the node a voter until it stops. The Raft log is kept in `directory`, which is created
+    /// if it is missing.
     ///
     /// The voter's problem appears in [`Node::problems`], and its groups in
-    /// [`published_groups`](crate::published_groups) on every member. [`Node::catching_up`] waits for its Raft log.
-    /// Encrypt the cluster: any host that can call the voters can elect leaders.
+    /// [`published_groups`](crate::published_groups) on every member. [`Node::catching_up`] waits
+    /// for its Raft log. Encrypt the cluster: any host that can call the voters can elect leaders.
     ///
     /// # Errors
-    /// See [`StartError`]. If another voter has the directory open, this first waits up to 5 seconds for it to stop.
+    /// See [`StartError`]. If another voter has the directory open, this first waits up to 5
+    /// seconds for it to stop.
     pub async fn voter(
         node: &Node,
         voters: Voters,
@@ -118,8 +120,9 @@ impl Elections {
         Ok(Elections { node: node.clone(), role })
     }
 
-    /// Fails as [`Elections::voter`] would for a node with this name, and creates the directory if it is missing. Call it
-    /// before the node starts, so that an unusable directory adds no member to the cluster.
+    /// Fails as [`Elections::voter`] would for a node with this name, and creates the directory if
+    /// it is missing. Call it before the node starts, so that an unusable directory adds no member
+    /// to the cluster.
     ///
     /// # Errors
     /// The same as for [`Elections::voter`].
@@ -143,9 +146,10 @@ impl Elections {
         Group::new(&self.node, name, Arc::new(self.clone()))
     }
 
-    /// Call this just before [`Node::leave`]. The Raft leader of three voters passes its role on, so that requests need
-    /// not wait for a Raft election. Among five voters, it decides requests until it stops or is replaced. The call takes
-    /// at most a second on a fast network, and does nothing on a client.
+    /// Call this just before [`Node::leave`]. The Raft leader of three voters passes its role on,
+    /// so that requests need not wait for a Raft election. Among five voters, it decides requests
+    /// until it stops or is replaced. The call takes at most a second on a fast network, and does
+    /// nothing on a client.
     pub async fn hand_over(&self) {
         if let Role::Voter(voter) = &self.role
             && let Ok(voter) = running(voter)

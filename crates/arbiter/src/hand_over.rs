@@ -1,7 +1,7 @@
 //! How the Raft leader gives up its role before it stops.
 //!
-//! openraft 0.9 has no leadership transfer, and a follower refuses its vote while it hears from a leader. So a successor
-//! can win at once only if it and the leader are a majority.
+//! openraft 0.9 has no leadership transfer, and a follower refuses its vote while it hears from a
+//! leader. So a successor can win at once only if it and the leader are a majority.
 
 use tokio::time::{sleep, timeout};
 
@@ -23,12 +23,14 @@ impl<N: Network> SharedState<N> {
         }
         tracing::info!("this voter is about to stop as the Raft leader");
         let running = self.running();
-        // This process may be slow to stop. From now on, only the requests that it still decides postpone the election.
+        // This process may be slow to stop. From now on, only the requests that it still decides
+        // postpone the election.
         running.raft.runtime_config().heartbeat(false);
         if self.voters.names.len() > TRANSFER_VOTERS_MAX || self.answering_followers().is_empty() {
             return;
         }
-        // Waits for requests in flight. An entry appended after the successor is chosen would cost it the election.
+        // Waits for requests in flight. An entry appended after the successor is chosen would cost
+        // it the election.
         *self.is_stopping.write().await = true;
         // After a timeout, an ordinary election follows.
         let _ = timeout(running.heartbeat * TRANSFER_HEARTBEATS, self.transfer()).await;

@@ -64,8 +64,9 @@ impl HeartbeatTuner {
         self.range().0
     }
 
-    /// The heartbeat that this voter needs, by its fastest and by its slowest samples. A Raft call times out after 1.75
-    /// heartbeats, which must cover three round trips for a new connection and two disk writes by the recipient.
+    /// The heartbeat that this voter needs, by its fastest and by its slowest samples. A Raft call
+    /// times out after 1.75 heartbeats, which must cover three round trips for a new connection and
+    /// two disk writes by the recipient.
     fn range(&self) -> (Duration, Duration) {
         let needs = |call: Duration, write: Duration| call * 7 / 4 + write * 3 / 2;
         let (mut quickest, mut slowest) = (Duration::ZERO, Duration::ZERO);
@@ -77,8 +78,8 @@ impl HeartbeatTuner {
         (needs(quickest, writes.0), needs(slowest, writes.1))
     }
 
-    /// The new heartbeat, if it should change. It grows if even the fastest samples need more than `present`, and
-    /// shrinks if even the slowest need less.
+    /// The new heartbeat, if it should change. It grows if even the fastest samples need more than
+    /// `present`, and shrinks if even the slowest need less.
     pub(crate) fn change(&self, present: Duration) -> Option<Duration> {
         let others = self.calls().values().map(|peer| peer.needs).max().unwrap_or_default();
         let (least, most) = self.range();
@@ -93,7 +94,8 @@ impl HeartbeatTuner {
         self.writes.range().1 * 3 / 2 > self.shortest
     }
 
-    /// Rounds up to the configured heartbeat times a power of two, so that all voters arrive at the same value.
+    /// Rounds up to the configured heartbeat times a power of two, so that all voters arrive at the
+    /// same value.
     fn round_up(&self, needs: Duration) -> Duration {
         let mut heartbeat = self.shortest;
         while heartbeat < needs.min(LONGEST) {
@@ -116,7 +118,8 @@ pub(crate) async fn measure<N: Network>(
 ) {
     while tuner.strong_count() > 0 {
         let begun = Instant::now();
-        // This timeout differs from Raft's, so the result must not change which voters count as silent.
+        // This timeout differs from Raft's, so the result must not change which voters count as
+        // silent.
         let answer = peers.call_untracked(&name, &hello, MEASURE_INTERVAL).await;
         let Some(tuner) = tuner.upgrade() else { return };
         let mut pause = MEASURE_INTERVAL;

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use crate::network::Network;
 use crate::shared::SharedState;
 
-/// A follower lags if it lacks an entry that was committed at the previous check. It is behind after this many such checks
-/// in a row, which are at least two heartbeats apart.
+/// A follower lags if it lacks an entry that was committed at the previous check. It is behind
+/// after this many such checks in a row, which are at least two heartbeats apart.
 const BEHIND_CHECKS: u32 = 50;
 
-/// For each follower that lags: the last committed entry at its previous check, and the number of checks.
+/// For each follower that lags: the last committed entry at its previous check, and the number of
+/// checks.
 #[derive(Debug, Default)]
 pub(crate) struct Lag(BTreeMap<String, (Option<u64>, u32)>);
 

@@ -81,14 +81,16 @@ impl<N: Network> SharedState<N> {
 
             let last = machine.state().given_back.get(&claim.group).cloned();
             if last.as_ref() == Some(&claim.candidate) {
-                // This may be a delayed request. A grant would block the other candidates for a whole lease.
+                // This may be a delayed request. A grant would block the other candidates for a
+                // whole lease.
                 let reason = "it has released this lease, and needs a new term to ask again";
                 return Ok(Reply::Refused(reason.to_owned()));
             }
             if last.is_none() && replaces.is_none() {
                 let free_in = claim.lease.saturating_sub(self.age());
                 if !free_in.is_zero() {
-                    // A lost log may have granted a lease that is still valid. Its holder is unknown.
+                    // A lost log may have granted a lease that is still valid. Its holder is
+                    // unknown.
                     let holder = Candidate { name: String::new(), term: 0 };
                     let token = Token(0);
                     return Ok(Reply::Claim(Answer::Taken { holder, token, free_in }));
@@ -109,8 +111,8 @@ impl<N: Network> SharedState<N> {
         }
     }
 
-    /// Asks the clerk after a linearizable read. Commits each [`Step::Write`] and asks again, until the clerk returns
-    /// another kind of step.
+    /// Asks the clerk after a linearizable read. Commits each [`Step::Write`] and asks again, until
+    /// the clerk returns another kind of step.
     async fn decide<T>(
         &self,
         group: &str,
@@ -120,7 +122,8 @@ impl<N: Network> SharedState<N> {
         let Running { raft, machine, .. } = &running;
         loop {
             self.contact.record_contact();
-            // A majority confirms the Raft leadership. An unchanged term shows that it was not interrupted.
+            // A majority confirms the Raft leadership. An unchanged term shows that it was not
+            // interrupted.
             let term = self.leader_term(raft).await?;
             running.catch_up(term).await?;
             raft_call(raft.ensure_linearizable()).await?;
@@ -131,7 +134,8 @@ impl<N: Network> SharedState<N> {
             let (step, replaces) = {
                 let mut clerk = self.clerk.lock().unwrap_or_else(PoisonError::into_inner);
                 if !machine.is(&self.running().machine) {
-                    // Raft has restarted with another heartbeat, and this state is not updated any more.
+                    // Raft has restarted with another heartbeat, and this state is not updated any
+                    // more.
                     return Err(Failure::NotLeading);
                 }
                 if term > clerk.0 {
@@ -140,7 +144,8 @@ impl<N: Network> SharedState<N> {
                     // This voter has become leader again since that term.
                     continue;
                 }
-                // Read while the clerk is locked, so that it never sees an older seat after a newer one.
+                // Read while the clerk is locked, so that it never sees an older seat after a newer
+                // one.
                 let account = machine.state().account(group);
                 (ask(&mut clerk.1, self.contact.now(), &account), account.token())
             };
@@ -155,7 +160,8 @@ impl<N: Network> SharedState<N> {
         }
     }
 
-    /// Returns a reason to refuse ledger entries, unless all other voters confirm that they can read them.
+    /// Returns a reason to refuse ledger entries, unless all other voters confirm that they can
+    /// read them.
     pub(crate) async fn ledger_refusal(&self) -> Option<String> {
         let hello = Request::Hello { voters: self.voters.names.clone() };
         let limit = self.running().heartbeat * 2;

@@ -1,10 +1,11 @@
-//! The built-in lease service (*arbiter*): a few voters that grant each group's leadership to one member at a time.
+//! The built-in lease service (*arbiter*): a few voters that grant each group's leadership to one
+//! member at a time.
 //!
 //! This crate is meant for users who need leader election without an external consensus service.
 //!
-//! [`Elections`] makes a node a voter or a client of the voters, and is all that most programs need. The voters reach
-//! consensus with [openraft](https://docs.rs/openraft), and keep their log on disk. [`Voter`] and [`Client`] work
-//! without a node, over a [`Network`] of your own.
+//! [`Elections`] makes a node a voter or a client of the voters, and is all that most programs
+//! need. The voters reach consensus with [openraft](https://docs.rs/openraft), and keep their log
+//! on disk. [`Voter`] and [`Client`] work without a node, over a [`Network`] of your own.
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 

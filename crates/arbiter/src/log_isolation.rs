@@ -8,8 +8,8 @@ use std::pin::pin;
 use tokio::task::JoinSet;
 use tracing::{Instrument, Span};
 
-/// Runs `work` in a task whose only span is `span`. openraft keeps the current span open until it stops. `instrument`
-/// alone would leave the caller's span current if a filter has disabled `span`.
+/// Runs `work` in a task whose only span is `span`. openraft keeps the current span open until it
+/// stops. `instrument` alone would leave the caller's span current if a filter has disabled `span`.
 pub(crate) async fn outside_caller_span<T: Send + 'static>(
     span: Span,
     work: impl Future<Output = io::Result<T>> + Send + 'static,
@@ -26,9 +26,9 @@ pub(crate) async fn outside_caller_span<T: Send + 'static>(
 
 /// Awaits a method of `Raft` that uses openraft's `call_core`.
 ///
-/// openraft calls `tracing::enabled!` just before it waits for the answer. Per-layer filters apply their decision on that
-/// call to the thread's next span or event, which may be an error of the application. An empty span with the same target
-/// and level consumes the decision.
+/// openraft calls `tracing::enabled!` just before it waits for the answer. Per-layer filters apply
+/// their decision on that call to the thread's next span or event, which may be an error of the
+/// application. An empty span with the same target and level consumes the decision.
 pub(crate) async fn raft_call<T>(request: impl Future<Output = T>) -> T {
     let mut request = pin!(request);
     poll_fn(|cx| {

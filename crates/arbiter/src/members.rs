@@ -22,13 +22,15 @@ use crate::problem::VoterProblem;
 use crate::running::Running;
 use crate::shared::SharedState;
 
-/// A missing Raft leader or voter is reported after this many checks in a row, which are at least two heartbeats apart.
+/// A missing Raft leader or voter is reported after this many checks in a row, which are at least
+/// two heartbeats apart.
 const PROBLEM_CHECKS: u32 = 10;
 
 /// A lease of this many heartbeats outlasts a Raft election.
 const LEASE_HEARTBEATS: u32 = 20;
 
-/// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or openraft fails.
+/// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or
+/// openraft fails.
 pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
     let mut known = None;
     let mut leaderless = 0;
@@ -82,8 +84,8 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
     }
 }
 
-/// Writes to a slow disk periodically to measure it, until the voter is dropped. The disk may only have been busy, and
-/// an idle voter has too few writes to show that it has recovered.
+/// Writes to a slow disk periodically to measure it, until the voter is dropped. The disk may only
+/// have been busy, and an idle voter has too few writes to show that it has recovered.
 pub(crate) async fn measure_disk<N: Network>(voter: Weak<SharedState<N>>) {
     loop {
         tokio::time::sleep(MEASURE_INTERVAL).await;
@@ -111,7 +113,8 @@ impl<N: Network> SharedState<N> {
 
     fn short_lease(&self) -> Option<VoterProblem> {
         let Running { machine, heartbeat, .. } = self.running();
-        // Warn only if slow calls or writes have raised the heartbeat. Otherwise a short lease is the user's choice.
+        // Warn only if slow calls or writes have raised the heartbeat. Otherwise a short lease is
+        // the user's choice.
         if heartbeat <= self.voters.heartbeat {
             return None;
         }
@@ -161,8 +164,9 @@ impl<N: Network> SharedState<N> {
         let _ = self.disk.write(move |change| change.set(AGE_KEY, &age)).await;
     }
 
-    /// Lets openraft start an election only if a majority has lost contact with the Raft leader (pre-vote, section 9.6
-    /// of the Raft thesis). Otherwise a partitioned voter would depose the leader when it reconnects.
+    /// Lets openraft start an election only if a majority has lost contact with the Raft leader
+    /// (pre-vote, section 9.6 of the Raft thesis). Otherwise a partitioned voter would depose the
+    /// leader when it reconnects.
     async fn pre_vote(&self) -> Result<(), Failure> {
         let membership =
             self.running().raft.metrics().borrow().membership_config.membership().clone();
@@ -186,8 +190,8 @@ impl<N: Network> SharedState<N> {
         Ok(())
     }
 
-    /// Whether this voter has recently heard from the Raft leader or, as the leader, from a majority. openraft sends a
-    /// message every three heartbeats.
+    /// Whether this voter has recently heard from the Raft leader or, as the leader, from a
+    /// majority. openraft sends a message every three heartbeats.
     pub(crate) async fn hears_leader(&self) -> Result<bool, Fatal<u64>> {
         let lately = self.running().heartbeat * 5;
         if self.is_raft_leader() {
@@ -202,8 +206,8 @@ impl<N: Network> SharedState<N> {
         Ok(heard.await?.is_some_and(|heard| heard.elapsed() < lately))
     }
 
-    /// The first voter in the list initializes Raft, once all voters report an empty log. If another voter has a log,
-    /// this voter waits for the Raft leader to replicate it.
+    /// The first voter in the list initializes Raft, once all voters report an empty log. If
+    /// another voter has a log, this voter waits for the Raft leader to replicate it.
     async fn bootstrap(&self) -> Result<(), Failure> {
         let mut members = BTreeMap::from([(self.id, self.name.clone())]);
         for name in self.voters.names.iter().filter(|name| **name != self.name) {
@@ -226,8 +230,8 @@ impl<N: Network> SharedState<N> {
         }
     }
 
-    /// Replaces each voter that answers with a new id, because it has lost its log. It catches up as a learner first,
-    /// which may take many calls of this function.
+    /// Replaces each voter that answers with a new id, because it has lost its log. It catches up
+    /// as a learner first, which may take many calls of this function.
     async fn readmit_voters(&self) -> Result<(), Failure> {
         let membership =
             self.running().raft.metrics().borrow().membership_config.membership().clone();

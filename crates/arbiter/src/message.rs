@@ -77,7 +77,8 @@ pub(crate) enum Reply {
     Hello {
         id: u64,
         is_new: bool,
-        /// The heartbeat that this voter needs for its calls and writes. The first release does not send it.
+        /// The heartbeat that this voter needs for its calls and writes. The first release does not
+        /// send it.
         #[serde(default)]
         needs: Option<Duration>,
         /// This voter can read ledgers in the log. The first release cannot.
@@ -108,8 +109,8 @@ impl Ask {
         Ask::Order { group: group.to_owned(), order: order.clone(), id: SysRng.try_next_u64().ok() }
     }
 
-    /// How long to wait for an answer. A lease holder gives up after a quarter of the lease, so a claim times out
-    /// earlier, with an error that names the cause.
+    /// How long to wait for an answer. A lease holder gives up after a quarter of the lease, so a
+    /// claim times out earlier, with an error that names the cause.
     pub(crate) fn limit(&self, voters: &Voters) -> Duration {
         match self {
             Ask::Claim(claim) => claim.lease / 5,

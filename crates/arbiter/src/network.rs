@@ -35,8 +35,9 @@ impl CallError {
 
 /// Carries requests to voters.
 pub trait Network: Send + Sync + 'static {
-    /// Passes the request to [`Voter::answer`](crate::Voter::answer) of the named voter, and returns its answer. Fails
-    /// if the voter cannot be reached. The caller applies its own timeout.
+    /// Passes the request to [`Voter::answer`](crate::Voter::answer) of the named voter, and
+    /// returns its answer. Fails if the voter cannot be reached. The caller applies its own
+    /// timeout.
     fn call(
         &self,
         voter: &str,
@@ -67,8 +68,8 @@ impl<N: Network> Peers<N> {
         let result = self.call_untracked(voter, request, limit).await;
         match &result {
             Ok(_) => self.silent().remove(voter),
-            // An older voter that does not know this client request still takes part in Raft, so it is not marked as
-            // silent.
+            // An older voter that does not know this client request still takes part in Raft, so it
+            // is not marked as silent.
             Err(CallError::Older)
                 if matches!(request, Request::Ask(_) | Request::Voter(_, VoterRequest::Ask(_))) =>
             {

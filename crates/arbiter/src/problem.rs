@@ -28,7 +28,8 @@ pub enum VoterProblem {
     Stopped(String),
     /// This voter has no Raft log yet, and these voters do not answer. A new log needs all of them.
     NoLog(String),
-    /// This voter is the Raft leader, and these voters answer but have long lacked a part of its log.
+    /// This voter is the Raft leader, and these voters answer but have long lacked a part of its
+    /// log.
     Behind(String),
 }
 

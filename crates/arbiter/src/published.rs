@@ -1,5 +1,5 @@
-//! The state of groups and the list of voters, as the voters publish them by gossip. They are for display, and decide
-//! nothing.
+//! The state of groups and the list of voters, as the voters publish them by gossip. They are for
+//! display, and decide nothing.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,9 @@ const PREFIX: &str = "ledger/";
 /// The key of a voter's list. It is among the reserved keys, and no group has an empty name.
 const LIST_KEY: &str = PREFIX;
 
-/// Publishes this voter's list, and compares it with those of all other voters in the cluster. Voters whose lists have
-/// no name in common never call each other, so only gossip shows that each set elects its own leaders.
+/// Publishes this voter's list, and compares it with those of all other voters in the cluster.
+/// Voters whose lists have no name in common never call each other, so only gossip shows that each
+/// set elects its own leaders.
 pub(crate) fn compare_lists(node: &Node, voters: &Voters) -> Option<Problem> {
     let store = node.store();
     let own = voters.to_string();
@@ -45,7 +46,8 @@ pub(crate) fn publish(node: &Node, groups: BTreeMap<String, Status>) {
     }
 }
 
-/// The state of each group that has ever had a pause, a value or replication positions, without the values.
+/// The state of each group that has ever had a pause, a value or replication positions, without the
+/// values.
 ///
 /// It comes from gossip, so it works on every member, and may be a moment behind the voters.
 pub fn published_groups(node: &Node) -> BTreeMap<String, Status> {

@@ -1,4 +1,5 @@
-//! One instance of openraft. Its timeouts are fixed at its start, so a new heartbeat needs a new instance.
+//! One instance of openraft. Its timeouts are fixed at its start, so a new heartbeat needs a new
+//! instance.
 
 use std::io;
 use std::sync::Arc;
@@ -40,8 +41,9 @@ impl Running {
         heartbeat: Duration,
     ) -> io::Result<Running> {
         let beat = u64::try_from(heartbeat.as_millis()).unwrap_or(u64::MAX);
-        // openraft waits one `heartbeat_interval` for an answer, and sends a heartbeat every 1.5 intervals. With these
-        // values, two of these messages fit into the time after which followers start an election.
+        // openraft waits one `heartbeat_interval` for an answer, and sends a heartbeat every 1.5
+        // intervals. With these values, two of these messages fit into the time after which
+        // followers start an election.
         let config = openraft::Config {
             cluster_name: "arbiter".to_owned(),
             heartbeat_interval: beat.saturating_mul(2),
@@ -65,11 +67,13 @@ impl Running {
         Ok(Running { raft: raft.map_err(io::Error::other)?, machine, heartbeat, last_at_start })
     }
 
-    /// Waits until the state has every write that this voter may have acknowledged in `term` before it started.
+    /// Waits until the state has every write that this voter may have acknowledged in `term` before
+    /// it started.
     ///
-    /// The commit index is not stored, so the state starts from the last snapshot. A leader that restarts resumes its
-    /// term, and openraft's read barrier then waits only for the first entry of that term. In a new term, that first
-    /// entry follows all acknowledged writes, and there is nothing to wait for here.
+    /// The commit index is not stored, so the state starts from the last snapshot. A leader that
+    /// restarts resumes its term, and openraft's read barrier then waits only for the first entry
+    /// of that term. In a new term, that first entry follows all acknowledged writes, and there is
+    /// nothing to wait for here.
     pub(crate) async fn catch_up(&self, term: LeaderId) -> Result<(), Fatal<u64>> {
         let Some(last) = self.last_at_start.filter(|last| last.leader_id == term) else {
             return Ok(());

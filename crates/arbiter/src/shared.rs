@@ -27,7 +27,8 @@ pub(crate) struct SharedState<N: Network> {
     pub(crate) contact: Arc<Contact>,
     pub(crate) tuner: Arc<HeartbeatTuner>,
     pub(crate) age: Mutex<Age>,
-    /// The last term in which this voter decided requests as the Raft leader, and the clerk of that term.
+    /// The last term in which this voter decided requests as the Raft leader, and the clerk of that
+    /// term.
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
     pub(crate) incoming: IncomingSnapshot,
@@ -35,8 +36,8 @@ pub(crate) struct SharedState<N: Network> {
     pub(crate) first_commit_index: OnceLock<u64>,
     /// The node that knows the bans. A voter on another [`Network`] has none.
     pub(crate) node: OnceLock<WeakNode>,
-    /// Set during a leadership transfer. The voter then decides no requests, so that its successor has the whole
-    /// log. A request holds the read lock while it is decided.
+    /// Set during a leadership transfer. The voter then decides no requests, so that its successor
+    /// has the whole log. A request holds the read lock while it is decided.
     pub(crate) is_stopping: tokio::sync::RwLock<bool>,
 }
 
@@ -53,7 +54,8 @@ impl<N: Network> SharedState<N> {
         self.running.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// A lower bound on the age of the log. A single voter is only for trying things out, so its log counts as old.
+    /// A lower bound on the age of the log. A single voter is only for trying things out, so its
+    /// log counts as old.
     pub(crate) fn age(&self) -> Duration {
         if self.voters.names.len() == 1 {
             return Duration::MAX;

@@ -1,4 +1,5 @@
-//! Sends and receives snapshots. A snapshot travels in one request, or in parts if it is too large or too slow for that.
+//! Sends and receives snapshots. A snapshot travels in one request, or in parts if it is too large
+//! or too slow for that.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,7 +21,8 @@ const PART_BYTES_MIN: usize = 1 << 10;
 const PART_BYTES_FIRST: usize = 8 << 10;
 const PART_BYTES_MAX: usize = 512 << 10;
 
-/// The answer to the last part waits for the installation, which gets one more deadline for this many bytes.
+/// The answer to the last part waits for the installation, which gets one more deadline for this
+/// many bytes.
 const INSTALLED_BYTES_PER_DEADLINE: usize = 4 << 20;
 
 /// One attempt to bring a snapshot to a follower.
@@ -34,7 +36,8 @@ pub(crate) struct Transfer<'a, N> {
 }
 
 impl<N: Network> Transfer<'_, N> {
-    /// A failure takes at least one deadline, because openraft reads the whole snapshot again for each attempt.
+    /// A failure takes at least one deadline, because openraft reads the whole snapshot again for
+    /// each attempt.
     pub(crate) async fn run(&self, state: State) -> Result<SnapshotResponse<u64>, CallError> {
         let retry_at = Instant::now() + self.limit;
         let answers = async {
@@ -74,8 +77,9 @@ impl<N: Network> Transfer<'_, N> {
         self.peers.call(self.name, &request, self.answer_time()).await
     }
 
-    /// openraft sends no heartbeats during a transfer. If the majority depends on this follower, it would start an
-    /// election, and then refuse the snapshot. Returns the follower's vote once that is higher than this leader's.
+    /// openraft sends no heartbeats during a transfer. If the majority depends on this follower, it
+    /// would start an election, and then refuse the snapshot. Returns the follower's vote once that
+    /// is higher than this leader's.
     async fn send_heartbeats_until_deposed(&self) -> Vote<u64> {
         loop {
             let (reply, ()) = tokio::join!(self.send_heartbeat(), sleep(self.answer_time()));
@@ -139,7 +143,8 @@ impl<N: Network> Transfer<'_, N> {
     }
 }
 
-/// The beginning of at most one snapshot, with the vote of its sender. A later attempt of that sender continues it.
+/// The beginning of at most one snapshot, with the vote of its sender. A later attempt of that
+/// sender continues it.
 #[derive(Debug, Default)]
 pub(crate) struct IncomingSnapshot(Mutex<Option<(Vote<u64>, SnapshotPart)>>);
 
@@ -152,7 +157,8 @@ impl IncomingSnapshot {
         *self.lock() = None;
     }
 
-    /// Returns the whole text, or else the offset of the next part. A part with another offset is ignored.
+    /// Returns the whole text, or else the offset of the next part. A part with another offset is
+    /// ignored.
     pub(crate) fn add(&self, vote: Vote<u64>, part: &SnapshotPart) -> Result<String, usize> {
         let mut incoming = self.lock();
         let same = incoming.take().filter(|(sender, it)| {

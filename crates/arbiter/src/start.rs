@@ -150,8 +150,8 @@ impl VoterFile {
 }
 
 impl<N: Network> Voter<N> {
-    /// Starts a voter. It keeps its log in the directory, which is created if it is missing. When all voters
-    /// have started for the first time, they begin to grant seats.
+    /// Starts a voter. It keeps its log in the directory, which is created if it is missing. When
+    /// all voters have started for the first time, they begin to grant seats.
     pub async fn start(
         name: &str,
         voters: Voters,

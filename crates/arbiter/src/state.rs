@@ -9,8 +9,8 @@ use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, StoredMembership};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// A voter's node id is chosen at random when its log is created, and `Node` is its name. So a voter that has lost
-    /// its log is a new node to Raft.
+    /// A voter's node id is chosen at random when its log is created, and `Node` is its name. So a
+    /// voter that has lost its log is a new node to Raft.
     pub(crate) Types: D = Command, R = Option<Token>, Node = String, SnapshotData = State
 );
 
@@ -20,8 +20,8 @@ pub(crate) type LeaderId = CommittedLeaderId<u64>;
 /// An entry of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Grants a lease. Does nothing if the Raft term, the group's token or its ledger has changed since the decision:
-    /// the Raft leader may have stalled before it appended this entry.
+    /// Grants a lease. Does nothing if the Raft term, the group's token or its ledger has changed
+    /// since the decision: the Raft leader may have stalled before it appended this entry.
     Grant {
         group: String,
         holder: Candidate,
@@ -36,7 +36,8 @@ pub(crate) enum Command {
     },
     /// Removes a seat, if it still has this token.
     Release { group: String, token: Token },
-    /// Replaces a group's ledger and seat, on the same conditions as `Grant`. The first release cannot read it.
+    /// Replaces a group's ledger and seat, on the same conditions as `Grant`. The first release
+    /// cannot read it.
     Keep { group: String, account: Account, replaces: Option<Token>, decided_by: LeaderId },
 }
 
@@ -53,8 +54,8 @@ pub(crate) struct State {
     last_token: LastToken,
 }
 
-/// The first release would skip the ledgers of a snapshot, and then grant seats that they forbid. So a snapshot with
-/// ledgers has its last token in a form which that release refuses.
+/// The first release would skip the ledgers of a snapshot, and then grant seats that they forbid.
+/// So a snapshot with ledgers has its last token in a form which that release refuses.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 enum LastToken {
@@ -103,7 +104,8 @@ impl State {
                 if !self.account(&group).admits(replaces, &next) || leader != decided_by {
                     return None;
                 }
-                // Tokens start from the clock, so that they grow even if all voters have lost their logs.
+                // Tokens start from the clock, so that they grow even if all voters have lost their
+                // logs.
                 let last = self.last_token.number();
                 *last = last.saturating_add(1).max(unix_ms);
                 let token = Token(*last);

@@ -85,8 +85,8 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn purge(&mut self, up_to: LogId<u64>) -> Result<()> {
-        // openraft purges the log while another task still installs the leader's snapshot. A crash between the two
-        // would leave neither the entries nor their snapshot.
+        // openraft purges the log while another task still installs the leader's snapshot. A crash
+        // between the two would leave neither the entries nor their snapshot.
         let covered = self.covered.wait_for(|covered| *covered >= Some(up_to.index));
         if !timeout(SNAPSHOT_WRITE_TIME, covered).await.is_ok_and(|covered| covered.is_ok()) {
             return Err(write_failed(io::Error::other("the snapshot was not written")));
@@ -132,8 +132,9 @@ impl Machine {
     async fn save(&self, state: State) -> Result<()> {
         let last = state.applied.map(|applied| applied.index);
         let save = move |change: &crate::disk::Change<'_>| {
-            // After a change of the heartbeat, the stopped instance of openraft may still write a snapshot. That must
-            // not replace a newer snapshot, because the entries between the two may have been purged.
+            // After a change of the heartbeat, the stopped instance of openraft may still write a
+            // snapshot. That must not replace a newer snapshot, because the entries between the two
+            // may have been purged.
             let saved: Option<State> = change.value(SNAPSHOT)?;
             if saved.is_none_or(|saved| saved.applied <= state.applied) {
                 change.set(SNAPSHOT, &state)?;
@@ -234,7 +235,8 @@ mod tests {
         }
     }
 
-    /// openraft starts the purge and the installation concurrently when it gets a snapshot from the leader.
+    /// openraft starts the purge and the installation concurrently when it gets a snapshot from the
+    /// leader.
     #[tokio::test(start_paused = true)]
     async fn entries_are_purged_only_when_their_snapshot_is_on_disk() {
         let directory = tempfile::tempdir().unwrap();

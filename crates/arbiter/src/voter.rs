@@ -37,8 +37,8 @@ impl<N: Network> fmt::Debug for Voter<N> {
 }
 
 impl<N: Network> Voter<N> {
-    /// Answers a request that came by the [`Network`] of a voter or a client. The future is boxed, so that a
-    /// network in memory can call this from [`Network::call`].
+    /// Answers a request that came by the [`Network`] of a voter or a client. The future is boxed,
+    /// so that a network in memory can call this from [`Network::call`].
     pub fn answer<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Vec<u8>> {
         Box::pin(async {
             let reply = match serde_json::from_slice(request) {
@@ -59,7 +59,8 @@ impl<N: Network> Voter<N> {
         self.0.problem.get()
     }
 
-    /// The groups with a ledger, as far as this voter knows. Only the Raft leader knows their candidates.
+    /// The groups with a ledger, as far as this voter knows. Only the Raft leader knows their
+    /// candidates.
     pub fn groups(&self) -> BTreeMap<String, Status> {
         let now = self.0.contact.now();
         let machine = self.0.running().machine;
@@ -73,8 +74,9 @@ impl<N: Network> Voter<N> {
         state.ledgers.keys().map(status).collect()
     }
 
-    /// Call this just before the process exits. The Raft leader of three voters transfers its role, so that claims need
-    /// not wait for an election timeout. Among five voters, it decides requests until it stops or is replaced.
+    /// Call this just before the process exits. The Raft leader of three voters transfers its role,
+    /// so that claims need not wait for an election timeout. Among five voters, it decides requests
+    /// until it stops or is replaced.
     pub async fn hand_over(&self) {
         self.0.hand_over().await;
     }
@@ -86,7 +88,8 @@ impl<N: Network> Voter<N> {
         let request = Request::Ask(ask.clone());
         let call = async |voter: &str| match voter == name {
             true => match self.0.serve(ask.clone(), true).await {
-                // Retry, as for a remote voter: openraft may only be restarting with a new heartbeat.
+                // Retry, as for a remote voter: openraft may only be restarting with a new
+                // heartbeat.
                 Reply::Failed(reason) => Err(CallError::from_reason(reason)),
                 reply => Ok(reply),
             },
@@ -195,14 +198,17 @@ impl<N: Network> SharedState<N> {
         installed.map_or_else(|error| stopped(&error), Reply::Snapshot)
     }
 
-    /// Decides the request if this voter is the Raft leader. Otherwise forwards it to the leader, if `may_forward`.
+    /// Decides the request if this voter is the Raft leader. Otherwise forwards it to the leader,
+    /// if `may_forward`.
     async fn serve(&self, mut ask: Ask, may_forward: bool) -> Reply {
-        // Forwarding voters check bans too, because the Raft leader may run an earlier release that does not.
+        // Forwarding voters check bans too, because the Raft leader may run an earlier release that
+        // does not.
         match &mut ask {
             Ask::Claim(Claim { candidate, .. }) if self.is_banned(&candidate.name) => {
                 return Reply::Refused(format!("{} is banned", candidate.name));
             }
-            // A banned member's position still counts, but the member must not be chosen as the next leader.
+            // A banned member's position still counts, but the member must not be chosen as the
+            // next leader.
             Ask::Report { report, .. } => report.stands &= !self.is_banned(&report.member),
             _ => {}
         }

@@ -1,4 +1,5 @@
-//! Nodes and voters leave the application's log alone. These tests need a global subscriber, and so a binary of their own.
+//! Nodes and voters leave the application's log alone. These tests need a global subscriber, and so
+//! a binary of their own.
 
 use std::cell::Cell;
 use std::future::poll_fn;

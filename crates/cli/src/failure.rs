@@ -13,7 +13,8 @@ pub enum Failure {
     Input(String),
     /// The agent or the node does not answer. The text says what to change. Exit code 3.
     NoAnswer(String),
-    /// The reader of a stream has closed the standard output, as `head` does. This is not an error. Exit code 0.
+    /// The reader of a stream has closed the standard output, as `head` does. This is not an error.
+    /// Exit code 0.
     Closed,
 }
 

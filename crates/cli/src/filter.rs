@@ -89,7 +89,8 @@ impl Filter {
         !self.wants_serving() && (!self.has_status() || self.statuses.contains(&Status::Down))
     }
 
-    /// Whether it selects missing members that an older agent only names. Their tags and zones are unknown.
+    /// Whether it selects missing members that an older agent only names. Their tags and zones are
+    /// unknown.
     pub(crate) fn wants_gone(&self) -> bool {
         self.statuses.contains(&Status::Down) && !self.needs_attributes()
     }
@@ -116,7 +117,8 @@ impl Filter {
     }
 }
 
-/// Flags set a tag without its quotes and blanks, but files and the HTTP API keep them. Both forms match.
+/// Flags set a tag without its quotes and blanks, but files and the HTTP API keep them. Both forms
+/// match.
 fn has_tag(member: &MemberView, tag: &str) -> bool {
     let has = |key: &str, value: &str| member.tags.get(key).is_some_and(|it| it == value);
     match tag.split_once('=') {

@@ -40,8 +40,8 @@ pub(crate) fn parse(program: Command) -> Result<ArgMatches, clap::Error> {
     program.try_get_matches().map_err(suggest_by_meaning)
 }
 
-/// Replaces clap's suggestion for commands that other programs have. Clap goes by spelling, and would suggest `resign`
-/// for `version` and `pause` for `status`.
+/// Replaces clap's suggestion for commands that other programs have. Clap goes by spelling, and
+/// would suggest `resign` for `version` and `pause` for `status`.
 fn suggest_by_meaning(mut error: clap::Error) -> clap::Error {
     let typed = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string);
     let tip = match typed.as_deref() {
@@ -54,7 +54,8 @@ fn suggest_by_meaning(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// Prints help or an error about the arguments. Clap's own wrapping would leave out errors and the list of commands.
+/// Prints help or an error about the arguments. Clap's own wrapping would leave out errors and the
+/// list of commands.
 pub(crate) fn print(error: &clap::Error) -> ExitCode {
     let terminal = if error.use_stderr() { Terminal::of(&io::stderr()) } else { Terminal::now() };
     if terminal.height.is_none() && !error.use_stderr() {
@@ -76,8 +77,9 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// An error begins with the name of a setting, such as `detection_time`. If the setting was typed as a flag, the result
-/// begins with that flag instead. The same applies to the settings that an out-of-range error names as its cause.
+/// An error begins with the name of a setting, such as `detection_time`. If the setting was typed
+/// as a flag, the result begins with that flag instead. The same applies to the settings that an
+/// out-of-range error names as its cause.
 pub(crate) fn with_typed_flag(message: &str, arguments: impl Iterator<Item = OsString>) -> String {
     let Some((setting, problem)) = message.split_once(": ") else {
         return message.to_owned();

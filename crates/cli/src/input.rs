@@ -85,7 +85,8 @@ pub(crate) fn node(text: &str) -> Result<String, String> {
     server(text, text::DEFAULT_PORT)
 }
 
-/// Parses the address of a member: `10.0.0.5:7946`, `seeds.example.org`, `[::1]:7946`. The default port is 7946.
+/// Parses the address of a member: `10.0.0.5:7946`, `seeds.example.org`, `[::1]:7946`. The default
+/// port is 7946.
 pub fn host_port(text: &str) -> Result<String, String> {
     text::host_port(text)
 }

@@ -1,7 +1,7 @@
 //! The `headcount` program: run a local cluster or an agent, query agents, simulate clusters.
 //!
-//! Users install the binary. The library is not meant for them: its public modules serve `headcount-lab`, the program
-//! of the experiments.
+//! Users install the binary. The library is not meant for them: its public modules serve
+//! `headcount-lab`, the program of the experiments.
 
 #![allow(missing_docs, reason = "an interface for one program of this workspace")]
 
@@ -47,8 +47,8 @@ pub use crate::version::set_commit;
 
 /// Cluster membership over gossip: which members are alive, and do all nodes agree?
 ///
-/// Exit codes: 0 all is well; 1 it is not, or a check failed; 2 invalid input, with a message that says what
-/// to change; 3 the agent or node does not answer.
+/// Exit codes: 0 all is well; 1 it is not, or a check failed; 2 invalid input, with a message that
+/// says what to change; 3 the agent or node does not answer.
 #[derive(Parser)]
 #[command(name = "headcount", version, long_version = version::with_commit())]
 #[command(arg_required_else_help = true)]

@@ -1,5 +1,5 @@
-//! The queue in front of the standard error of the agent, `lead` and `watch`. A separate thread does the writing,
-//! so a reader that has stalled delays neither the protocol nor a demotion.
+//! The queue in front of the standard error of the agent, `lead` and `watch`. A separate thread
+//! does the writing, so a reader that has stalled delays neither the protocol nor a demotion.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -94,7 +94,8 @@ pub(crate) fn start(format: Format) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Writes to the standard error, through the queue if the process has one. A closed standard error is ignored.
+/// Writes to the standard error, through the queue if the process has one. A closed standard error
+/// is ignored.
 pub(crate) fn write(line: &[u8]) {
     match QUEUE.get() {
         Some(queue) => queue.push(line),
@@ -102,7 +103,8 @@ pub(crate) fn write(line: &[u8]) {
     }
 }
 
-/// As [`write`], for the output of a user's handler or hook, from which the caller has removed the tickets.
+/// As [`write`], for the output of a user's handler or hook, from which the caller has removed the
+/// tickets.
 pub(crate) fn write_output(bytes: &[u8]) {
     match QUEUE.get() {
         Some(queue) => queue.push_entry(Entry::Output(bytes.to_vec())),
@@ -150,7 +152,8 @@ impl Write for Writer {
     }
 }
 
-/// All of this program's own lines pass here, so none shows a misplaced key or ticket. Ignores write errors.
+/// All of this program's own lines pass here, so none shows a misplaced key or ticket. Ignores
+/// write errors.
 fn write_redacted(mut out: impl Write, line: &[u8]) {
     let _ = match str::from_utf8(line) {
         Ok(line) => out.write_all(redact(line).as_bytes()),

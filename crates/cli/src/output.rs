@@ -1,8 +1,8 @@
 //! All writes to the standard output and the standard error.
 //!
-//! A reader may close the standard output early, as `head` does. Writes then succeed and are dropped,
-//! so that a command still reaches its verdict and its exit code. A command that would print for ever
-//! calls `stop_if_closed`.
+//! A reader may close the standard output early, as `head` does. Writes then succeed and are
+//! dropped, so that a command still reaches its verdict and its exit code. A command that would
+//! print for ever calls `stop_if_closed`.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,7 +55,8 @@ pub fn json(value: &impl Serialize) -> Result<(), Failure> {
     line(&text)
 }
 
-/// Any bytes as text that is safe for a terminal. Only line breaks and tabs stay among the control characters.
+/// Any bytes as text that is safe for a terminal. Only line breaks and tabs stay among the control
+/// characters.
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

@@ -30,7 +30,8 @@ impl Signals {
     }
 }
 
-/// SIGHUP, which people send to daemons when a file has changed. From now on it does not kill the process.
+/// SIGHUP, which people send to daemons when a file has changed. From now on it does not kill the
+/// process.
 ///
 /// # Errors
 /// The operating system refuses the handler.

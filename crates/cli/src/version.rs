@@ -16,7 +16,8 @@ pub(crate) fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or("unknown")
 }
 
-/// What `--version` prints after the name. Scripts read the version as the second word of a single line.
+/// What `--version` prints after the name. Scripts read the version as the second word of a single
+/// line.
 pub(crate) fn with_commit() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| format!("{VERSION} ({})", commit()));
     &TEXT

@@ -2,8 +2,8 @@
 //!
 //! This crate is internal to the binary, and is not meant for users.
 //!
-//! This is a macro because a build script would recompile its whole package, and all that depend on it, after
-//! every commit. The macro recompiles only the target that calls it.
+//! This is a macro because a build script would recompile its whole package, and all that depend on
+//! it, after every commit. The macro recompiles only the target that calls it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,8 +16,8 @@ const VARIABLE: &str = "HEADCOUNT_BUILD_COMMIT";
 /// The path of the calling package in Headcount's repository.
 const PACKAGE: &str = "crates/cli/";
 
-/// Expands to the commit as a `&'static str`: `HEADCOUNT_BUILD_COMMIT` if that is set, otherwise the abbreviated
-/// hash, with `-dirty` if tracked files differ from it, otherwise `unknown`.
+/// Expands to the commit as a `&'static str`: `HEADCOUNT_BUILD_COMMIT` if that is set, otherwise
+/// the abbreviated hash, with `-dirty` if tracked files differ from it, otherwise `unknown`.
 #[proc_macro]
 pub fn commit(_: TokenStream) -> TokenStream {
     let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
@@ -26,7 +26,8 @@ pub fn commit(_: TokenStream) -> TokenStream {
         .map(|commit| (commit, Vec::new()))
         .or_else(|| head(&package))
         .unwrap_or_else(|| ("unknown".to_owned(), Vec::new()));
-    // The unused constants add nothing to the binary. They make cargo recompile it when their sources change.
+    // The unused constants add nothing to the binary. They make cargo recompile it when their
+    // sources change.
     let mut code = format!("const _: Option<&str> = option_env!({VARIABLE:?});");
     for file in files.iter().filter_map(|file| file.to_str()) {
         code += &format!("const _: &[u8] = include_bytes!({file:?});");
@@ -36,7 +37,8 @@ pub fn commit(_: TokenStream) -> TokenStream {
 
 /// The commit that is checked out, and files of which at least one changes with it.
 fn head(package: &Path) -> Option<(String, Vec<PathBuf>)> {
-    // Sources that were copied into another project's repository must not report that project's commit.
+    // Sources that were copied into another project's repository must not report that project's
+    // commit.
     git(package, &["rev-parse", "--show-prefix"]).filter(|prefix| prefix == PACKAGE)?;
     let hash = git(package, &["rev-parse", "--short=7", "HEAD"])?;
     let changes = git(package, &["status", "--porcelain", "--untracked-files=no"])?;

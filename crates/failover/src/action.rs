@@ -34,7 +34,8 @@ pub enum Hook {
     /// Carries the token if the service leads.
     Check(Option<Token>),
     Fitness,
-    /// If this carries the round of a vacancy, the service must stop replicating before it measures its position.
+    /// If this carries the round of a vacancy, the service must stop replicating before it measures
+    /// its position.
     Position(Option<u64>),
     /// Carries the timeline to lead on, if elections use positions.
     Promote(Token, Option<u64>),
@@ -45,8 +46,9 @@ pub enum Hook {
 }
 
 impl Hook {
-    /// Whether the [`Duty`](crate::Duty) must be saved before this hook runs. Otherwise a restart could read an old
-    /// duty, and leave the changed service unmanaged. A demotion never waits for the disk.
+    /// Whether the [`Duty`](crate::Duty) must be saved before this hook runs. Otherwise a restart
+    /// could read an old duty, and leave the changed service unmanaged. A demotion never waits for
+    /// the disk.
     pub fn needs_saved_duty(&self) -> bool {
         matches!(self, Hook::Promote(..) | Hook::Follow(_) | Hook::Position(Some(_)))
     }
@@ -71,7 +73,8 @@ pub enum Action {
     Run(Hook),
     /// Kill the running hook and its process group. `Service::ended` must still be called.
     End,
-    /// Send the claim. Call `Service::answered` with the answer, or with an error after this timeout.
+    /// Send the claim. Call `Service::answered` with the answer, or with an error after this
+    /// timeout.
     Claim(Claim, Fitness, Duration),
     /// Send the report. Call `Service::advised` with the answer, or with an error within a lease.
     Report(Report),

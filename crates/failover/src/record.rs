@@ -1,4 +1,5 @@
-//! The lease as the watchdog saves it, so that the next watchdog can continue the leadership or the demotion.
+//! The lease as the watchdog saves it, so that the next watchdog can continue the leadership or the
+//! demotion.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,5 @@
-//! Decides when `headcount lead` replaces a stalled watchdog (*guard*). It has no clock and does no I/O.
+//! Decides when `headcount lead` replaces a stalled watchdog (*guard*). It has no clock and does no
+//! I/O.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ const STALL_MEMORY_LEASES: u32 = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
     Wait,
-    /// The watchdog has stalled. Kill it and call [`Watch::killed`]. Its successor renews the lease or demotes the
-    /// service.
+    /// The watchdog has stalled. Kill it and call [`Watch::killed`]. Its successor renews the lease
+    /// or demotes the service.
     Kill,
     /// The shutdown has timed out. Exit, and leave the watchdog running.
     Leave,
@@ -35,7 +36,8 @@ pub struct Watch {
     command_timeout: Duration,
     /// When the current watchdog was started.
     started: Time,
-    /// How many watchdogs were killed recently. Each doubles the timeout, because a restart does not help a slow host.
+    /// How many watchdogs were killed recently. Each doubles the timeout, because a restart does
+    /// not help a slow host.
     stalls: u32,
     stop_by: Option<Time>,
 }
@@ -54,7 +56,8 @@ impl Watch {
         self.stalls = self.recent_stalls(now).saturating_add(1);
     }
 
-    /// Starts the shutdown, which waits for the demotion for at most the command timeout plus one lease.
+    /// Starts the shutdown, which waits for the demotion for at most the command timeout plus one
+    /// lease.
     pub fn stop(&mut self, now: Time) {
         self.stop_by.get_or_insert(now + self.command_timeout + self.lease);
     }
@@ -96,7 +99,8 @@ impl Watch {
     }
 }
 
-/// Decides when the watchdog of a dead `headcount lead`, which still has the lock, counts as stalled.
+/// Decides when the watchdog of a dead `headcount lead`, which still has the lock, counts as
+/// stalled.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct OrphanWatch {
@@ -113,7 +117,8 @@ impl OrphanWatch {
         OrphanWatch { lease, command_timeout, last_look: None, unchanged_for: Duration::ZERO }
     }
 
-    /// True when the watchdog has stalled, and again after each further stall timeout. `written` is its record.
+    /// True when the watchdog has stalled, and again after each further stall timeout. `written` is
+    /// its record.
     pub fn is_overdue(&mut self, now: Time, written: Option<Written>) -> bool {
         let Some((looked_at, earlier)) = self.last_look.replace((now, written)) else {
             return false;
@@ -131,7 +136,8 @@ impl OrphanWatch {
                 return false;
             }
             Some(_) => timeout,
-            // A follower's watchdog saves no record, and exits after its last hook. `--cleanup` waits a whole lease.
+            // A follower's watchdog saves no record, and exits after its last hook. `--cleanup`
+            // waits a whole lease.
             None => self.command_timeout + self.lease / 2,
         };
         let is_overdue = self.unchanged_for >= patience;
@@ -146,7 +152,8 @@ impl OrphanWatch {
         self.unchanged_for = Duration::ZERO;
     }
 
-    /// Continues the wait of a predecessor. [`Watch`] judges the same record, and so may have replaced that predecessor.
+    /// Continues the wait of a predecessor. [`Watch`] judges the same record, and so may have
+    /// replaced that predecessor.
     pub fn resume(&mut self, now: Time, written: Option<Written>) {
         self.last_look = Some((now, written));
         self.unchanged_for = written.map_or(Duration::ZERO, |written| now.since(written.at));

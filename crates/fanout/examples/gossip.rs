@@ -1,5 +1,5 @@
-//! The basic design: nodes send their whole tables over UDP to random peers that have not failed, and adopt newer
-//! versions. Run it with `cargo run -p headcount-fanout --example gossip`.
+//! The basic design: nodes send their whole tables over UDP to random peers that have not failed,
+//! and adopt newer versions. Run it with `cargo run -p headcount-fanout --example gossip`.
 //!
 //! A copy of this file in a project next to your clone needs:
 //!
@@ -84,7 +84,8 @@ impl Node {
     }
 }
 
-/// Gossips until all version vectors are equal and show only these nodes as alive. Prints each change.
+/// Gossips until all version vectors are equal and show only these nodes as alive. Prints each
+/// change.
 async fn converge(nodes: &mut [Node], round: &mut u64, rng: &mut Rng) -> Result<()> {
     for _ in 0..200 {
         *round += 1;

@@ -17,9 +17,10 @@
 //! assert!(targets.len() == 2 && !targets.contains(&MemberId::of("e")));
 //! ```
 //!
-//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs) builds a small gossip
-//! cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
-//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use [`headcount`](https://docs.rs/headcount).
+//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs)
+//! builds a small gossip cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
+//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use
+//! [`headcount`](https://docs.rs/headcount).
 //!
 //! [`Peers`] selects from the live members:
 //! - Gossip targets, relays and exchange partners are uniformly random.

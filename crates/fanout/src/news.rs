@@ -1,7 +1,7 @@
 //! Selects the peers to which a node forwards news at once.
 //!
-//! Random peers alone reach most members in O(log n) hops, but four copies miss one member in fifty. Copies to the
-//! next members in id order leave no such gaps.
+//! Random peers alone reach most members in O(log n) hops, but four copies miss one member in
+//! fifty. Copies to the next members in id order leave no such gaps.
 
 use headcount_state::MemberId;
 use rand::Rng;
@@ -15,8 +15,9 @@ const SUCCESSORS: usize = 2;
 const SEARCHED_MAX: usize = 32;
 
 impl Peers {
-    /// `copies` distinct peers, or all if there are fewer: the first of `successors` that are not suspected, and then
-    /// random peers. At least half of the targets are random. For the engine, and no part of the API.
+    /// `copies` distinct peers, or all if there are fewer: the first of `successors` that are not
+    /// suspected, and then random peers. At least half of the targets are random. For the engine,
+    /// and no part of the API.
     #[doc(hidden)]
     pub fn news_targets<R: Rng + ?Sized>(
         &self,

@@ -12,8 +12,8 @@
 //! The table is sorted by id anyway. So the ring takes no memory, and no work when members join or
 //! leave. Finding the neighbours of a member visits K records.
 //!
-//! Rapid has K independent rings. One is enough while failures are independent of ids. A member that
-//! chooses its name freely can choose its observers, but members trust each other.
+//! Rapid has K independent rings. One is enough while failures are independent of ids. A member
+//! that chooses its name freely can choose its observers, but members trust each other.
 
 use headcount_state::{MemberId, Table};
 

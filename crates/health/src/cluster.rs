@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-/// The health level of a cluster, based on the fraction of members that are up (alive or suspect). The levels are
-/// ordered from best to worst, so `Healthy < Failed`.
+/// The health level of a cluster, based on the fraction of members that are up (alive or suspect).
+/// The levels are ordered from best to worst, so `Healthy < Failed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HealthLevel {
     /// At least 90 % of the members are up.
@@ -35,8 +35,8 @@ impl HealthLevel {
         }
     }
 
-    /// Computes the health level from the number of members that are up (`present`) and the total number of members
-    /// (`of`). An empty cluster is healthy.
+    /// Computes the health level from the number of members that are up (`present`) and the total
+    /// number of members (`of`). An empty cluster is healthy.
     pub fn of(present: usize, of: usize) -> HealthLevel {
         let at_least = |percent: usize| present * 100 >= of * percent;
         match () {
@@ -57,18 +57,21 @@ impl fmt::Display for HealthLevel {
 /// The likely reason why some members are down, as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MissingCause {
-    /// The members that are down have probably crashed. A network partition is unlikely: they failed at different
-    /// times, their processes are known to have ended, or other members have taken their addresses.
+    /// The members that are down have probably crashed. A network partition is unlikely: they
+    /// failed at different times, their processes are known to have ended, or other members have
+    /// taken their addresses.
     Failed,
-    /// The failed members may still be running behind a network partition. Two signs suggest a partition rather than
-    /// crashes: at least half of these members went silent at the same time, and this node saw no refused connections.
-    /// The silent members must be a tenth of the cluster, on at least two hosts, and replaced members do not count.
+    /// The failed members may still be running behind a network partition. Two signs suggest a
+    /// partition rather than crashes: at least half of these members went silent at the same time,
+    /// and this node saw no refused connections. The silent members must be a tenth of the cluster,
+    /// on at least two hosts, and replaced members do not count.
     ///
-    /// This is also the cause if members are unreachable, and no other member confirms their failure.
+    /// This is also the cause if members are unreachable, and no other member confirms their
+    /// failure.
     CutOff,
-    /// This node receives no packets from any member. The fault is probably local, so the state of the other members is
-    /// unknown. A node concludes this after three periods of silence. With an adaptive period, it takes three times the
-    /// longest period, and a probe must have failed.
+    /// This node receives no packets from any member. The fault is probably local, so the state of
+    /// the other members is unknown. A node concludes this after three periods of silence. With an
+    /// adaptive period, it takes three times the longest period, and a probe must have failed.
     Isolated,
 }
 
@@ -85,28 +88,32 @@ impl MissingCause {
 
 /// Cluster health as seen by one node.
 ///
-/// A failed member lowers the health until the member rejoins or leaves, or until `missing_ttl` has passed (24 hours by
-/// default). Until then, the member counts as failed even if it is no longer in the member table.
+/// A failed member lowers the health until the member rejoins or leaves, or until `missing_ttl` has
+/// passed (24 hours by default). Until then, the member counts as failed even if it is no longer in
+/// the member table.
 ///
-/// A failed member is *replaced* while a live member has its address, zone and tag keys, and appeared after the failed
-/// member was last heard. A replaced member counts in `missing`, but does not lower the `level`. While its successor is
-/// down for longer than a restart takes, it lowers the level again.
+/// A failed member is *replaced* while a live member has its address, zone and tag keys, and
+/// appeared after the failed member was last heard. A replaced member counts in `missing`, but does
+/// not lower the `level`. While its successor is down for longer than a restart takes, it lowers
+/// the level again.
 ///
-/// Each node detects replacements by itself, and remembers them until the failed member returns or is forgotten, or the
-/// successor changes its address. A state file keeps up to 1,024 replacements. A node that joined after the successor
-/// had restarted cannot tell whether the successor's name is new, so there the failed member still lowers the level.
+/// Each node detects replacements by itself, and remembers them until the failed member returns or
+/// is forgotten, or the successor changes its address. A state file keeps up to 1,024 replacements.
+/// A node that joined after the successor had restarted cannot tell whether the successor's name is
+/// new, so there the failed member still lowers the level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterHealth {
-    /// The health level. The level worsens at once when members fail. To prevent flapping, it improves only after the
-    /// failed members have rejoined and stayed up for twice the failure detection time.
+    /// The health level. The level worsens at once when members fail. To prevent flapping, it
+    /// improves only after the failed members have rejoined and stayed up for twice the failure
+    /// detection time.
     pub level: HealthLevel,
-    /// Number of members that are alive or suspect, this node included. The count is 1 while this node is isolated
-    /// (receives no packets from any member).
+    /// Number of members that are alive or suspect, this node included. The count is 1 while this
+    /// node is isolated (receives no packets from any member).
     pub present: usize,
     /// Number of suspected members. They are also counted in [`ClusterHealth::present`].
     pub suspect: usize,
-    /// Number of failed members. A failed member is counted until it rejoins, leaves, or is forgotten (by an operator
-    /// or after a timeout).
+    /// Number of failed members. A failed member is counted until it rejoins, leaves, or is
+    /// forgotten (by an operator or after a timeout).
     pub missing: usize,
     /// The likely reason why some members are down. `None` if all members are up.
     pub cause: Option<MissingCause>,

@@ -1,6 +1,7 @@
 //! Cluster health: what a node concludes from the heartbeats of its peers. Pure.
 //!
-//! This crate is a building block of [`headcount`](https://docs.rs/headcount), and is not meant for direct use.
+//! This crate is a building block of [`headcount`](https://docs.rs/headcount), and is not meant for
+//! direct use.
 //!
 //! Every heartbeat names its sender and the sender's view. Some also carry the sender's load.
 //!

@@ -70,7 +70,8 @@ impl PeerHeartbeats {
     }
 
     /// Records a heartbeat of `peer`. It is ignored if a later one of the same life has already
-    /// arrived. If it has no uptime, then load and warning keep their previous values, and the uptime counts on.
+    /// arrived. If it has no uptime, then load and warning keep their previous values, and the
+    /// uptime counts on.
     pub fn record(&mut self, peer: MemberId, heartbeat: PeerHeartbeat) {
         let heard = LastHeard { peer, at: heartbeat.at, view: heartbeat.view };
         if let Some(position) = self.position(peer) {

@@ -1,4 +1,5 @@
-//! The quorum lease against split-brain: whether a node is on the majority side of a network partition.
+//! The quorum lease against split-brain: whether a node is on the majority side of a network
+//! partition.
 //!
 //! ```text
 //!   sent at   ──────x────────x──x─────────> now    x: latest request that a voter answered
@@ -13,34 +14,36 @@
 //! # Why two sides never both have a majority
 //! Let D be the detection time. A majority is a lease that follows three rules:
 //!
-//! 1. **A vote is valid for D, counted from when the request was sent.** A late answer shows only that the voter was
-//!    reachable at some time after that.
-//! 2. **A process votes only after it has been running for D.** Otherwise a voter could answer one side, restart on the
-//!    other side, and count for both.
-//! 3. **Voters that have left or failed still count towards the total.** Otherwise, suppose that voters 4 and 5 leave,
-//!    only 1 and 2 learn of it, and 4 and 5 then restart on the side of 3. Then {1, 2} would be two of three, and
-//!    {3, 4, 5} would be three of five.
+//! 1. **A vote is valid for D, counted from when the request was sent.** A late answer shows only
+//!    that the voter was reachable at some time after that.
+//! 2. **A process votes only after it has been running for D.** Otherwise a voter could answer one
+//!    side, restart on the other side, and count for both.
+//! 3. **Voters that have left or failed still count towards the total.** Otherwise, suppose that
+//!    voters 4 and 5 leave, only 1 and 2 learn of it, and 4 and 5 then restart on the side of 3.
+//!    Then {1, 2} would be two of three, and {3, 4, 5} would be three of five.
 //!
-//! Suppose that A and B both have a majority at time t, more than D after a partition between them began. Each of their
-//! votes answers a request sent at t - D or later, and comes from a process that had been running for D by t. So all
-//! these processes were running at the moment t - D.
+//! Suppose that A and B both have a majority at time t, more than D after a partition between them
+//! began. Each of their votes answers a request sent at t - D or later, and comes from a process
+//! that had been running for D by t. So all these processes were running at the moment t - D.
 //!
-//! Two majorities of the same voter list have a name in common. As only one process runs under a name, they have a
-//! process in common. With an expected size E, at most E processes were running at that moment, so two sets of more
-//! than E/2 also have a process in common. That process answered requests that both A and B sent after the partition
-//! began. It is therefore on both sides, which is a contradiction. The proof does not depend on the member table, the
-//! failure detector or gossip.
+//! Two majorities of the same voter list have a name in common. As only one process runs under a
+//! name, they have a process in common. With an expected size E, at most E processes were running
+//! at that moment, so two sets of more than E/2 also have a process in common. That process
+//! answered requests that both A and B sent after the partition began. It is therefore on both
+//! sides, which is a contradiction. The proof does not depend on the member table, the failure
+//! detector or gossip.
 
 use std::time::Duration;
 
 use headcount_state::Time;
 
-/// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known members.
+/// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as
+/// all known members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Basis {
-    /// All known members count as voters. This cannot prevent split brain: during a network partition, each side may
-    /// forget the other side's members. `Quorum::is_majority` is therefore always false. `Quorum::verdict` is only
-    /// advisory, and may report a majority on both sides.
+    /// All known members count as voters. This cannot prevent split brain: during a network
+    /// partition, each side may forget the other side's members. `Quorum::is_majority` is therefore
+    /// always false. `Quorum::verdict` is only advisory, and may report a majority on both sides.
     #[default]
     Learned,
     /// The voters are the members in a configured list of names.
@@ -50,8 +53,8 @@ pub enum Basis {
 }
 
 impl Basis {
-    /// The name of the variant in lower case with underscores, as shown in JSON and metrics. The name is the same in
-    /// all releases.
+    /// The name of the variant in lower case with underscores, as shown in JSON and metrics. The
+    /// name is the same in all releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             Basis::Learned => "learned",
@@ -64,18 +67,19 @@ impl Basis {
 /// Whether a node can reach a majority of the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuorumVerdict {
-    /// No other voter has answered this node within the failure detection time (5 s by default). This is also the
-    /// verdict while this node is not a member of the cluster.
+    /// No other voter has answered this node within the failure detection time (5 s by default).
+    /// This is also the verdict while this node is not a member of the cluster.
     Lost,
-    /// This node can reach some voters (members that count towards the quorum), but not a strict majority. If a
-    /// partition splits the voters exactly in half, both sides are minorities.
+    /// This node can reach some voters (members that count towards the quorum), but not a strict
+    /// majority. If a partition splits the voters exactly in half, both sides are minorities.
     Minority,
     /// More than half of the voters have recently answered this node's pings.
     Majority,
 }
 
 impl QuorumVerdict {
-    /// The variant's name in lower case, such as `majority`. The names never change between releases.
+    /// The variant's name in lower case, such as `majority`. The names never change between
+    /// releases.
     pub const fn as_str(self) -> &'static str {
         match self {
             QuorumVerdict::Lost => "lost",

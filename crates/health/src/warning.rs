@@ -6,26 +6,27 @@
 //!             late timers, local health, load ─┘
 //! ```
 //! All scores go from 0 (no problem) to 1. They are advisory; no member is removed because of them.
-//! Only changes count, so a link that was always slow raises no warning. `docs/measurements/health.md` has
-//! measured results.
+//! Only changes count, so a link that was always slow raises no warning.
+//! `docs/measurements/health.md` has measured results.
 //!
 //! The warning has these limits:
 //!
 //! - A link that stays slow counts as normal after about a hundred pings.
-//! - A sudden crash gives no warning, and a steady delay of little more than a tenth of the period may give none.
+//! - A sudden crash gives no warning, and a steady delay of little more than a tenth of the period
+//!   may give none.
 //! - A member can report any score it likes.
-//! - The detectors `swim` and `lifeguard` ping each link too rarely to see a trend, so with them only the member's own
-//!   symptoms count.
+//! - The detectors `swim` and `lifeguard` ping each link too rarely to see a trend, so with them
+//!   only the member's own symptoms count.
 //!
-//! Only the nodes that ping a member or get its table rounds learn its score. `headcount sim run` counts their
-//! `Degrading` events as `early_warnings`.
+//! Only the nodes that ping a member or get its table rounds learn its score. `headcount sim run`
+//! counts their `Degrading` events as `early_warnings`.
 
 use std::time::Duration;
 
 use headcount_state::{MemberId, Time};
 
-/// The early-warning score at or above which a member is reported as degrading. A degrading member may fail soon. The
-/// score ranges from 0 (best) to 100 (worst).
+/// The early-warning score at or above which a member is reported as degrading. A degrading member
+/// may fail soon. The score ranges from 0 (best) to 100 (worst).
 pub const DEGRADING: u8 = 50;
 
 /// Rises linearly from 0 at `from` to 1 at `to`.
@@ -102,8 +103,8 @@ impl Trend {
         update_mean(&mut self.usual_loss, lost, usual);
     }
 
-    /// The strain of the link, 0 to 1. `phi` is the phi accrual score of the peer's silence. A rise in latency below
-    /// `latency_tolerance` is ignored.
+    /// The strain of the link, 0 to 1. `phi` is the phi accrual score of the peer's silence. A rise
+    /// in latency below `latency_tolerance` is ignored.
     pub fn strain(&self, phi: f32, latency_tolerance: Duration) -> f32 {
         if self.answers < ANSWERS_MIN {
             return 0.0;

@@ -1,9 +1,10 @@
 //! Adapts the heartbeat interval to the quality of a link.
 //!
-//! A node with the detector `swim` or `lifeguard` uses this rule for its protocol period, up to `period_max`. The
-//! period is then never shorter than twice the response time, and above 2 % loss each ping is sent twice. If the
-//! cluster's period changes, `period_max` keeps its value, clamped to between one and ten times the new period. With
-//! `lifeguard`, poor local health stretches the period further, up to nine times.
+//! A node with the detector `swim` or `lifeguard` uses this rule for its protocol period, up to
+//! `period_max`. The period is then never shorter than twice the response time, and above 2 % loss
+//! each ping is sent twice. If the cluster's period changes, `period_max` keeps its value, clamped
+//! to between one and ten times the new period. With `lifeguard`, poor local health stretches the
+//! period further, up to nine times.
 
 use std::time::Duration;
 

@@ -1,11 +1,12 @@
-//! Failure detectors for heartbeats of any kind: from devices, workers, sessions or cluster members.
+//! Failure detectors for heartbeats of any kind: from devices, workers, sessions or cluster
+//! members.
 //!
 //! This crate is meant for users, and works without a node.
 //!
 //! - [`HeartbeatMonitor`] watches many senders, and reports which are alive, suspect and failed.
 //! - [`Phi`] and [`TwoWindow`] judge one sender by the times of its heartbeats.
-//! - [`LinkMeter`] measures latency, jitter and loss of a link, and [`heartbeat_interval`] adapts the
-//!   interval of heartbeats to them.
+//! - [`LinkMeter`] measures latency, jitter and loss of a link, and [`heartbeat_interval`] adapts
+//!   the interval of heartbeats to them.
 //!
 //! This crate has no I/O and reads no clock: `now` is always an argument.
 

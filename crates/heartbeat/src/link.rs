@@ -14,16 +14,16 @@ pub struct LinkCondition {
     pub latency: Option<Duration>,
     /// Mean deviation of the round-trip time.
     pub jitter: Duration,
-    /// The packet loss on the link, 0 to 1, measured over the latest 64 pings. A ping counts as lost if it is not
-    /// answered in time, so the value includes loss in both directions.
+    /// The packet loss on the link, 0 to 1, measured over the latest 64 pings. A ping counts as
+    /// lost if it is not answered in time, so the value includes loss in both directions.
     pub loss: f32,
     /// Number of pings on which `loss` is based, 0 to 64. With few pings, `loss` is unreliable.
     pub samples: u32,
 }
 
 impl LinkCondition {
-    /// How long to wait for an ack on this link: `latency + 4 * jitter`, as in RFC 6298. `None` until the peer has
-    /// answered a ping.
+    /// How long to wait for an ack on this link: `latency + 4 * jitter`, as in RFC 6298. `None`
+    /// until the peer has answered a ping.
     pub fn timeout(&self) -> Option<Duration> {
         self.latency.map(|latency| latency + self.jitter * TIMEOUT_DEVIATIONS)
     }

@@ -40,7 +40,8 @@ impl PhiSettings {
 ///
 /// `phi = -log10(P(the next heartbeat is still to come))`, if intervals are normally distributed.
 /// Under that assumption one suspicion in ten is a mistake at phi 1, and one in a thousand at phi
-/// 3. Real intervals have a heavier tail. `docs/measurements/heartbeats.md` has measured error rates.
+/// 3. Real intervals have a heavier tail. `docs/measurements/heartbeats.md` has measured error
+///    rates.
 ///
 /// The paper keeps a window of intervals; 1,000 of them would take 4 to 8 kB per sender. This type
 /// keeps their exponentially weighted mean and variance instead (West, CACM 22, 1979; Finch 2009).

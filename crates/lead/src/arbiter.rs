@@ -1,4 +1,5 @@
-//! The interface of the lease service (*arbiter*), which grants a group's leadership to one candidate at a time.
+//! The interface of the lease service (*arbiter*), which grants a group's leadership to one
+//! candidate at a time.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub struct Candidate {
     /// The member.
     pub name: String,
-    /// A random id of this candidacy, unrelated to Raft terms. The candidate changes it after it loses or releases a
-    /// lease, so that it never leads twice with the same token.
+    /// A random id of this candidacy, unrelated to Raft terms. The candidate changes it after it
+    /// loses or releases a lease, so that it never leads twice with the same token.
     pub term: u64,
 }
 
@@ -22,12 +23,13 @@ pub struct Claim {
     pub group: String,
     /// The candidate.
     pub candidate: Candidate,
-    /// The duration of the lease. The candidate counts it from before it sent the claim, the arbiter from the grant.
+    /// The duration of the lease. The candidate counts it from before it sent the claim, the
+    /// arbiter from the grant.
     pub lease: Duration,
 }
 
-/// A fencing token. Each new leader of a group has a larger one. A resource that remembers the largest it has seen can
-/// refuse requests of earlier leaders.
+/// A fencing token. Each new leader of a group has a larger one. A resource that remembers the
+/// largest it has seen can refuse requests of earlier leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Token(pub u64);
@@ -43,7 +45,8 @@ impl fmt::Display for Token {
 pub enum Answer {
     /// The candidate holds the lease. Renewals return the same token.
     Granted(Token),
-    /// The candidate still holds the lease, but is asked to release it. Arbiters never return this themselves.
+    /// The candidate still holds the lease, but is asked to release it. Arbiters never return this
+    /// themselves.
     Resign,
     /// The lease is not available, usually because another candidate holds it.
     Taken {
@@ -78,14 +81,16 @@ impl fmt::Debug for ArbiterError {
     }
 }
 
-/// A lease service. It grants a group's lease only after the previous lease has expired or been released.
+/// A lease service. It grants a group's lease only after the previous lease has expired or been
+/// released.
 ///
 /// All requests may be repeated, and may take effect late.
 pub trait Arbiter: Send + Sync + 'static {
     /// Acquires or renews a lease. A renewal returns the same token.
     fn claim(&self, claim: &Claim) -> impl Future<Output = Result<Answer, ArbiterError>> + Send;
 
-    /// Releases a lease before it expires. Only its holder may call this. Does nothing if the token is out of date.
+    /// Releases a lease before it expires. Only its holder may call this. Does nothing if the token
+    /// is out of date.
     fn release(
         &self,
         group: &str,

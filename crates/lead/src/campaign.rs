@@ -1,4 +1,5 @@
-//! The candidate's side of leader election: when to request and renew the lease, and when to stop leading.
+//! The candidate's side of leader election: when to request and renew the lease, and when to stop
+//! leading.
 
 use std::time::Duration;
 
@@ -21,14 +22,15 @@ const RETRY_TIME_MIN: Duration = Duration::from_millis(1);
 /// The time allowed for the request itself, in addition to the wait for the lease to become free.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// How long before the end of its lease a leader stops leading: a fifth of the lease. This covers the demotion, and a
-/// clock that is slower than the arbiter's.
+/// How long before the end of its lease a leader stops leading: a fifth of the lease. This covers
+/// the demotion, and a clock that is slower than the arbiter's.
 pub fn lease_margin(lease: Duration) -> Duration {
     lease / 5
 }
 
-/// The state machine of a candidate, without I/O. A driver sends what [`Campaign::poll_claim`] returns, one claim at a
-/// time, and passes on the answers. Its clock must keep running while the host is suspended.
+/// The state machine of a candidate, without I/O. A driver sends what [`Campaign::poll_claim`]
+/// returns, one claim at a time, and passes on the answers. Its clock must keep running while the
+/// host is suspended.
 #[derive(Clone, Debug)]
 pub struct Campaign {
     claim: Claim,
@@ -69,8 +71,8 @@ impl Campaign {
         Campaign { claim, state: State::Waiting { ask_at: Time::ZERO }, sent_at: None }
     }
 
-    /// A candidate that already holds the lease, such as from an earlier process with the same claim. It renews at
-    /// once.
+    /// A candidate that already holds the lease, such as from an earlier process with the same
+    /// claim. It renews at once.
     pub fn resume(claim: Claim, token: Token, until: Time) -> Campaign {
         let free_at = until + lease_margin(claim.lease);
         let lease = Lease { until, free_at, renew_at: Time::ZERO };
@@ -114,7 +116,8 @@ impl Campaign {
         let time = self.claim.lease;
         match (&mut self.state, answer) {
             (State::Waiting { .. }, Ok(Answer::Granted(token))) => {
-                // A late grant leaves little of the lease, so renew it before leading. The token stays the same.
+                // A late grant leaves little of the lease, so renew it before leading. The token
+                // stays the same.
                 self.state = match now < sent_at + time / LATE_DIVISOR {
                     true => {
                         let lease = Lease::new(sent_at, time);
@@ -126,15 +129,16 @@ impl Campaign {
             (State::Waiting { ask_at }, Ok(Answer::Taken { free_in, .. })) => {
                 *ask_at = now + free_in;
             }
-            // This candidate holds the lease but does not lead yet, as after a late grant. Let the lease expire.
+            // This candidate holds the lease but does not lead yet, as after a late grant. Let the
+            // lease expire.
             (State::Waiting { ask_at }, Ok(Answer::Resign)) => {
                 *ask_at = now + time.saturating_mul(2)
             }
             (State::Waiting { ask_at }, Err(_)) => {
                 *ask_at = now + RETRY_TIME_MIN.max(time / RETRY_DIVISOR)
             }
-            // The leadership ended at the deadline. The holder may have acted on that, so a late renewal must not
-            // revive it.
+            // The leadership ended at the deadline. The holder may have acted on that, so a late
+            // renewal must not revive it.
             (State::Leading { lease, .. }, Ok(Answer::Granted(_) | Answer::Resign))
                 if now >= lease.until =>
             {
@@ -154,8 +158,8 @@ impl Campaign {
         }
     }
 
-    /// The token with which this candidate leads. It must stop at [`Campaign::deadline`], whatever the arbiter says
-    /// later.
+    /// The token with which this candidate leads. It must stop at [`Campaign::deadline`], whatever
+    /// the arbiter says later.
     pub fn leads(&self, now: Time) -> Option<Token> {
         match self.state {
             State::Leading { token, lease, .. } if now < lease.until => Some(token),
@@ -171,8 +175,8 @@ impl Campaign {
         }
     }
 
-    /// When the arbiter may grant the lease to another candidate, unless it is renewed. All work of the leader must
-    /// have stopped by then.
+    /// When the arbiter may grant the lease to another candidate, unless it is renewed. All work of
+    /// the leader must have stopped by then.
     pub fn free_at(&self) -> Option<Time> {
         match self.state {
             State::Leading { lease, .. } => Some(lease.free_at),

@@ -1,4 +1,5 @@
-//! A clock that keeps running while the host is suspended, because leases expire during that time too.
+//! A clock that keeps running while the host is suspended, because leases expire during that time
+//! too.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use headcount_state::Time;
 
-/// The clock of a lease holder. It is tokio's clock, which voters and timers use and tests can pause, plus the time
-/// for which the host was suspended. It never goes back.
+/// The clock of a lease holder. It is tokio's clock, which voters and timers use and tests can
+/// pause, plus the time for which the host was suspended. It never goes back.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: tokio::time::Instant,
@@ -26,8 +27,8 @@ impl Clock {
 
 /// How long the host was suspended, plus a constant. Never decreases.
 fn suspended() -> Duration {
-    /// Growth is ignored until it exceeds this, so that the jitter of reading two clocks does not advance a test's
-    /// paused clock.
+    /// Growth is ignored until it exceeds this, so that the jitter of reading two clocks does not
+    /// advance a test's paused clock.
     const NOISE_US: u64 = 5_000;
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     static KNOWN_US: AtomicU64 = AtomicU64::new(0);

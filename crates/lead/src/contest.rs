@@ -1,5 +1,5 @@
-//! What gossip adds to an arbiter: all members learn who leads, the candidate with the highest priority asks first, and
-//! candidates notice at once when the leader releases its lease.
+//! What gossip adds to an arbiter: all members learn who leads, the candidate with the highest
+//! priority asks first, and candidates notice at once when the leader releases its lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::arbiter::{Answer, Arbiter, ArbiterError, Claim, Token};
 use crate::fitness::Fitness;
 use crate::ledger::{Advice, Keeper, Order, Report, Status};
 
-/// A candidate delays its claim by `lease / HEAD_START_DIVISOR` for each fitter candidate, and by one lease at most.
+/// A candidate delays its claim by `lease / HEAD_START_DIVISOR` for each fitter candidate, and by
+/// one lease at most.
 const HEAD_START_DIVISOR: u32 = 10;
 
 /// The maximum length of a group's name, which becomes part of keys in the store.
@@ -27,8 +28,8 @@ const LEASE_MAX: Duration = Duration::from_secs(u32::MAX as u64);
 /// A candidate's key expires this many leases after its last claim.
 const CANDIDATE_LEASES: u32 = 4;
 
-/// How long a request to resign stays in the store. The leader sees it at its next renewal, and the longest lease of an
-/// agent is renewed every 150 s.
+/// How long a request to resign stays in the store. The leader sees it at its next renewal, and the
+/// longest lease of an agent is renewed every 150 s.
 const RESIGN_REQUEST_TTL: Duration = Duration::from_secs(160);
 
 /// The value of the candidate key, in place of a fitness, for a leader that was asked to resign.
@@ -58,14 +59,16 @@ pub struct Leader {
 struct Notice {
     token: Token,
     since_ms: u64,
-    /// Distinguishes a notice from an application's key of the same name. Earlier releases do not write it.
+    /// Distinguishes a notice from an application's key of the same name. Earlier releases do not
+    /// write it.
     #[serde(default)]
     is_lease: bool,
 }
 
 impl Notice {
-    /// `None` if the value belongs to the application. Members of earlier releases omit `is_lease`, so their notices
-    /// are recognized by a plausible Unix time in `since_ms` or in `token`, which the voters derive from the clock.
+    /// `None` if the value belongs to the application. Members of earlier releases omit `is_lease`,
+    /// so their notices are recognized by a plausible Unix time in `since_ms` or in `token`, which
+    /// the voters derive from the clock.
     fn read(value: &[u8], is_own: bool) -> Option<Notice> {
         let notice: Notice = serde_json::from_slice(value).ok()?;
         let is_legacy = !is_own && notice.since_ms.max(notice.token.0) >= EARLIEST_MS;
@@ -103,12 +106,13 @@ impl<A: Arbiter> Contest<A> {
         &self.arbiter
     }
 
-    /// Acquires or renews a lease. If another member holds it, this waits up to one lease for it to become free. The
-    /// candidate with the highest fitness asks first.
+    /// Acquires or renews a lease. If another member holds it, this waits up to one lease for it to
+    /// become free. The candidate with the highest fitness asks first.
     ///
     /// # Errors
-    /// As [`Arbiter::claim`]; also if the group's name or the lease is invalid, or if this member could not announce
-    /// that it leads: it has stopped, has left or is evicted, or its keys leave no room.
+    /// As [`Arbiter::claim`]; also if the group's name or the lease is invalid, or if this member
+    /// could not announce that it leads: it has stopped, has left or is evicted, or its keys leave
+    /// no room.
     pub async fn claim(&self, claim: &Claim, fitness: i64) -> Result<Answer, ArbiterError> {
         self.compete(claim, fitness.into()).await
     }
@@ -154,8 +158,9 @@ impl<A: Arbiter> Contest<A> {
         })
     }
 
-    /// Fails if this process can never lead with these settings. A holder then stops renewing, and its lease expires.
-    /// Only the holder knows when its work has stopped, so the lease is not released for it.
+    /// Fails if this process can never lead with these settings. A holder then stops renewing, and
+    /// its lease expires. Only the holder knows when its work has stopped, so the lease is not
+    /// released for it.
     pub(crate) fn check_permanent(&self, group: &str, lease: Duration) -> Result<(), ArbiterError> {
         check_group(group)?;
         let condition = self.node.condition();
@@ -170,8 +175,9 @@ impl<A: Arbiter> Contest<A> {
         }
     }
 
-    /// Announces this member as a candidate. Fails if its store has no room for a leader's notice: two such candidates
-    /// could take the lease in turn without ever leading, and starve the other candidates.
+    /// Announces this member as a candidate. Fails if its store has no room for a leader's notice:
+    /// two such candidates could take the lease in turn without ever leading, and starve the other
+    /// candidates.
     fn announce_candidate(&self, claim: &Claim, fitness: Fitness) -> Result<(), ArbiterError> {
         let key = candidate_key(&claim.group);
         let time = claim.lease * CANDIDATE_LEASES;
@@ -212,8 +218,9 @@ impl<A: Arbiter> Contest<A> {
         let notice = Notice { token, since_ms, is_lease: true };
         batch.set_for(leader_key(group), notice.to_json(), lease);
         if let Err(error) = store.write(batch) {
-            // Nobody could follow this leader. Its service may already be promoted, so only the holder may release
-            // the seat. A candidate that does not lead yet stops asking, and its lease expires.
+            // Nobody could follow this leader. Its service may already be promoted, so only the
+            // holder may release the seat. A candidate that does not lead yet stops asking, and its
+            // lease expires.
             self.report_no_room(group, &error);
             return Answer::Resign;
         }
@@ -227,8 +234,9 @@ impl<A: Arbiter> Contest<A> {
         self.problem.set(Some(problem.with_remedy("make room among the keys of this member")));
     }
 
-    /// After this member has resigned, waits up to one lease for another candidate to lead. Otherwise it would win
-    /// again before the other candidates know that the lease is free. Returns whether this member has resigned.
+    /// After this member has resigned, waits up to one lease for another candidate to lead.
+    /// Otherwise it would win again before the other candidates know that the lease is free.
+    /// Returns whether this member has resigned.
     async fn let_others_go_first(&self, group: &str, lease: Duration) -> bool {
         let node = &self.node;
         let key = candidate_key(group);
@@ -299,8 +307,9 @@ fn check_group(group: &str) -> Result<(), ArbiterError> {
     Ok(())
 }
 
-/// Waits until the leader with `token` disappears from gossip, because it has released its lease or died. Its notice
-/// may not have arrived yet, so it must be seen first. `before` is the leader that was known before the claim.
+/// Waits until the leader with `token` disappears from gossip, because it has released its lease or
+/// died. Its notice may not have arrived yet, so it must be seen first. `before` is the leader that
+/// was known before the claim.
 async fn leader_gone(node: &Node, group: &str, token: Token, before: Option<Leader>) {
     let has_token = |leader: Option<Leader>| leader.is_some_and(|leader| leader.token == token);
     let mut was_there = has_token(before);
@@ -349,7 +358,8 @@ impl LeaderChanges {
         LeaderChanges { known: by_group(node), node: node.clone(), store }
     }
 
-    /// Waits until a group gets a new leader or loses its leader. `None` once the node has stopped. Cancel safe.
+    /// Waits until a group gets a new leader or loses its leader. `None` once the node has stopped.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Option<(String, Option<Leader>)> {
         loop {
             let now = by_group(&self.node);
@@ -373,7 +383,8 @@ fn by_group(node: &Node) -> BTreeMap<String, Leader> {
     leaders(node).into_iter().map(|leader| (leader.group.clone(), leader)).collect()
 }
 
-/// Asks the leader of a group to resign. Returns the leader that was asked, or `None` if nobody leads.
+/// Asks the leader of a group to resign. Returns the leader that was asked, or `None` if nobody
+/// leads.
 ///
 /// # Errors
 /// The group's name is too long.

@@ -1,7 +1,8 @@
 //! Leases on top of a replicated log: how the Raft leader decides claims.
 //!
-//! The log records each grant and its token. Renewals are kept only in the Raft leader's memory. A new Raft leader
-//! needs only an upper bound on the time of the last renewal, and counts all leases from that time.
+//! The log records each grant and its token. Renewals are kept only in the Raft leader's memory. A
+//! new Raft leader needs only an upper bound on the time of the last renewal, and counts all leases
+//! from that time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,18 +28,19 @@ pub struct Seat {
 pub enum Decision {
     /// Answer this.
     Answer(Answer),
-    /// Write a grant to the log, on the condition that the group's token is still `replaces`. Then decide the claim
-    /// again, because a concurrent claim may have won.
+    /// Write a grant to the log, on the condition that the group's token is still `replaces`. Then
+    /// decide the claim again, because a concurrent claim may have won.
     Grant {
         /// The token of the last holder, whose lease is over.
         replaces: Option<Token>,
     },
 }
 
-/// The Raft leader's table of lease renewals. A server needs a new desk for each term in which it leads.
+/// The Raft leader's table of lease renewals. A server needs a new desk for each term in which it
+/// leads.
 ///
-/// Before each call, the server must confirm that it is still the Raft leader and has applied all committed entries.
-/// It must never pass an older grant after a newer one.
+/// Before each call, the server must confirm that it is still the Raft leader and has applied all
+/// committed entries. It must never pass an older grant after a newer one.
 #[derive(Clone, Debug)]
 pub struct Desk {
     /// Leases from earlier Raft terms count as renewed at this time.
@@ -50,13 +52,14 @@ pub struct Desk {
 struct Lease {
     token: Token,
     renewed: Time,
-    /// The lease was seen as expired. A grant to another candidate may be in flight, so the holder must not renew.
+    /// The lease was seen as expired. A grant to another candidate may be in flight, so the holder
+    /// must not renew.
     is_expired: bool,
 }
 
 impl Desk {
-    /// The desk of a new Raft leader. No earlier Raft leader may have renewed a lease after `last_renewal`, by this
-    /// server's clock. The current time is always safe.
+    /// The desk of a new Raft leader. No earlier Raft leader may have renewed a lease after
+    /// `last_renewal`, by this server's clock. The current time is always safe.
     pub fn new(last_renewal: Time) -> Desk {
         Desk { last_renewal, leases: BTreeMap::new() }
     }
@@ -64,7 +67,8 @@ impl Desk {
     /// Decides a claim. `seat` is the group's current grant in the log.
     pub fn decide(&mut self, now: Time, claim: &Claim, seat: Option<&Seat>) -> Decision {
         let Some(seat) = seat else {
-            // With this placeholder, the next grant counts from when it is first seen, not from `last_renewal`.
+            // With this placeholder, the next grant counts from when it is first seen, not from
+            // `last_renewal`.
             let nobody = Lease { token: Token(0), renewed: now, is_expired: true };
             self.leases.insert(claim.group.clone(), nobody);
             return Decision::Grant { replaces: None };
@@ -91,7 +95,8 @@ impl Desk {
         free_in
     }
 
-    /// Restarts a lease, even if it has expired. Safe only while the log rules out other grants, as during a pause.
+    /// Restarts a lease, even if it has expired. Safe only while the log rules out other grants, as
+    /// during a pause.
     pub(crate) fn renew(&mut self, now: Time, group: &str, seat: &Seat) {
         self.leases
             .insert(group.to_owned(), Lease { token: seat.token, renewed: now, is_expired: false });

@@ -6,7 +6,8 @@ use crate::arbiter::Token;
 
 /// The largest token that a resource has seen.
 ///
-/// For resources in the memory of one process. A persistent resource must store the token with its data.
+/// For resources in the memory of one process. A persistent resource must store the token with its
+/// data.
 #[derive(Debug, Default)]
 pub struct Fence(AtomicU64);
 

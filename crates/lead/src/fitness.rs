@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 const BILLION: f64 = 1e9;
 
-/// A candidate's priority: the highest is preferred as the next leader. Integers are exact, and other numbers keep up
-/// to nine decimals.
+/// A candidate's priority: the highest is preferred as the next leader. Integers are exact, and
+/// other numbers keep up to nine decimals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Number", into = "Number")]
 pub struct Fitness {
@@ -29,7 +29,8 @@ enum Number {
     Decimal(#[serde(deserialize_with = "decimal")] f64),
 }
 
-/// With serde_json's feature `arbitrary_precision`, only serde_json's own type can read a decimal in an untagged enum.
+/// With serde_json's feature `arbitrary_precision`, only serde_json's own type can read a decimal
+/// in an untagged enum.
 fn decimal<'de, D: serde::Deserializer<'de>>(input: D) -> Result<f64, D::Error> {
     let number = serde_json::Number::deserialize(input)?;
     number.as_f64().ok_or_else(|| serde::de::Error::custom(NotANumber(number.to_string())))

@@ -38,15 +38,17 @@ impl<A: Arbiter> Group<A> {
         }
     }
 
-    /// Sets the duration of the lease, which is how long a dead leader can delay its successor. All candidates should
-    /// use the same value. The leader renews four times per lease, so a short lease needs a fast network.
+    /// Sets the duration of the lease, which is how long a dead leader can delay its successor. All
+    /// candidates should use the same value. The leader renews four times per lease, so a short
+    /// lease needs a fast network.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Group<A> {
         self.lease = lease;
         self
     }
 
-    /// Sets this member's priority. When the lease becomes free, the candidate with the highest value asks first.
+    /// Sets this member's priority. When the lease becomes free, the candidate with the highest
+    /// value asks first.
     #[must_use]
     pub fn fitness(self, fitness: impl Fn() -> i64 + Send + Sync + 'static) -> Group<A> {
         let contest = self.arbiter.contest.clone();
@@ -54,8 +56,9 @@ impl<A: Arbiter> Group<A> {
         Group { arbiter, ..self }
     }
 
-    /// Waits until this member leads. Errors are retried forever, and appear in [`Node::problems`] after five seconds.
-    /// Cancel safe, but a lease that was just granted stays taken until it expires.
+    /// Waits until this member leads. Errors are retried forever, and appear in [`Node::problems`]
+    /// after five seconds. Cancel safe, but a lease that was just granted stays taken until it
+    /// expires.
     pub async fn campaign(&self) -> Seat {
         let arbiter = Arc::clone(&self.arbiter);
         let reporter = Some(self.node.problem_reporter());
@@ -66,8 +69,8 @@ impl<A: Arbiter> Group<A> {
         campaign.instrument(span.clone()).await
     }
 
-    /// As [`Group::campaign`], but fails if this process can never lead. It keeps waiting if voters are unreachable or
-    /// unknown, or if this member is evicted, because these conditions can end.
+    /// As [`Group::campaign`], but fails if this process can never lead. It keeps waiting if voters
+    /// are unreachable or unknown, or if this member is evicted, because these conditions can end.
     ///
     /// # Errors
     /// [`ArbiterError::Refused`] if the group's name or the lease is invalid, or the node has left.

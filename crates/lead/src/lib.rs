@@ -1,13 +1,16 @@
-//! Leader election for groups of members. Gossip alone cannot elect a leader safely, so a consensus service decides.
+//! Leader election for groups of members. Gossip alone cannot elect a leader safely, so a consensus
+//! service decides.
 //!
-//! This crate is meant for users who need leader election. `headcount-arbiter` provides the built-in consensus.
+//! This crate is meant for users who need leader election. `headcount-arbiter` provides the
+//! built-in consensus.
 //!
 //! - Gossip detects a dead member, and spreads each candidate's priority, its [`Fitness`].
-//! - An [`Arbiter`], the consensus service, grants the leadership of a group (its *seat*) as a short *lease*, with an
-//!   increasing fencing [`Token`].
+//! - An [`Arbiter`], the consensus service, grants the leadership of a group (its *seat*) as a
+//!   short *lease*, with an increasing fencing [`Token`].
 //! - The protected resource rejects a request if it has already seen a higher token.
 //!
-//! The state machines ([`Campaign`], [`Desk`], [`ledger`]) do no I/O. The feature `runtime` adds the async API.
+//! The state machines ([`Campaign`], [`Desk`], [`ledger`]) do no I/O. The feature `runtime` adds
+//! the async API.
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 

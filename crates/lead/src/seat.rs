@@ -21,8 +21,9 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Errors that last this long are reported as a [`Problem`]. A Raft election takes less time.
 const PROBLEM_DELAY: Duration = Duration::from_secs(5);
 
-/// The leadership of a group, held by this process. Its lease is renewed until the seat is lost or dropped. A drop lets
-/// the lease expire, because the leader's work may still be running. [`Seat::resign`] releases it at once.
+/// The leadership of a group, held by this process. Its lease is renewed until the seat is lost or
+/// dropped. A drop lets the lease expire, because the leader's work may still be running.
+/// [`Seat::resign`] releases it at once.
 #[derive(Debug)]
 pub struct Seat {
     group: String,
@@ -51,8 +52,8 @@ pub struct Lost {
     pub token: Token,
 }
 
-/// Waits until this process leads a group. Errors of the arbiter are logged and retried. Cancel safe, but a lease that
-/// was just granted stays taken until it expires.
+/// Waits until this process leads a group. Errors of the arbiter are logged and retried. Cancel
+/// safe, but a lease that was just granted stays taken until it expires.
 pub async fn campaign<A: Arbiter>(
     arbiter: Arc<A>,
     name: &str,
@@ -113,8 +114,8 @@ struct Candidacy<A> {
 }
 
 impl<A: Arbiter> Candidacy<A> {
-    /// Sends a claim and handles its answer if one is due. Otherwise sleeps briefly, at most until the lease's
-    /// deadline.
+    /// Sends a claim and handles its answer if one is due. Otherwise sleeps briefly, at most until
+    /// the lease's deadline.
     async fn step(&mut self, group: &str) {
         let now = self.clock.now();
         let timeout_after = self.campaign.answer_timeout();
@@ -163,8 +164,9 @@ impl<A: Arbiter> Candidacy<A> {
         Held { until, must_resign: self.campaign.must_resign() }
     }
 
-    /// Passes a renewal to the [`Seat`], unless its deadline has passed. This and [`Seat::left`] read the clock under
-    /// the same lock, so a seat that was seen as lost stays lost, however long this task was delayed.
+    /// Passes a renewal to the [`Seat`], unless its deadline has passed. This and [`Seat::left`]
+    /// read the clock under the same lock, so a seat that was seen as lost stays lost, however long
+    /// this task was delayed.
     fn publish(&self, held: &watch::Sender<Held>) {
         held.send_modify(|held| {
             if self.clock.now() < held.until {
@@ -234,7 +236,8 @@ impl Seat {
         }
     }
 
-    /// Waits until this leader is asked to resign. Then stop the leader's work, and call [`Seat::resign`]. Cancel safe.
+    /// Waits until this leader is asked to resign. Then stop the leader's work, and call
+    /// [`Seat::resign`]. Cancel safe.
     pub async fn must_resign(&self) {
         let mut held = self.held.clone();
         if held.wait_for(|held| held.must_resign).await.is_err() {
@@ -242,8 +245,8 @@ impl Seat {
         }
     }
 
-    /// Releases the lease, so that another candidate can lead at once. Call it after all work of the leader has
-    /// stopped.
+    /// Releases the lease, so that another candidate can lead at once. Call it after all work of
+    /// the leader has stopped.
     pub async fn resign(mut self) {
         let (done, is_done) = oneshot::channel();
         if let Some(release) = self.release.take()

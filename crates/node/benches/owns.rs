@@ -1,4 +1,5 @@
-//! The time of [`Node::owns`](headcount::Node::owns) among three members, for a key of this node and for another key.
+//! The time of [`Node::owns`](headcount::Node::owns) among three members, for a key of this node
+//! and for another key.
 //!
 //! ```text
 //! cargo bench -p headcount --bench owns

@@ -3,8 +3,8 @@
 //! ```text
 //! cargo bench -p headcount --bench transports [-- NODES]
 //! ```
-//! Wall time. Run it on an idle machine. The bytes are those of the loopback interface, with the headers
-//! of IP, UDP and TCP, so other programs that use it count too.
+//! Wall time. Run it on an idle machine. The bytes are those of the loopback interface, with the
+//! headers of IP, UDP and TCP, so other programs that use it count too.
 
 #![allow(clippy::print_stdout, reason = "a program for the terminal")]
 

@@ -1,22 +1,27 @@
-//! A sharded cache with two replicas of each key, in different zones. Run it in at least two terminals:
+//! A sharded cache with two replicas of each key, in different zones. Run it in at least two
+//! terminals:
 //!
 //! ```sh
 //! cargo run -p headcount --example cache -- NAME ZONE 127.0.0.1:PORT   # one of them on port 7946
 //! ```
 //!
-//! Type `KEY VALUE` to write, `KEY` to read, and Ctrl-D to shut down. The latest write wins, by the writers' clocks.
-//! In a rolling restart, stop the next member only when the restarted one has printed that it has its keys.
+//! Type `KEY VALUE` to write, `KEY` to read, and Ctrl-D to shut down. The latest write wins, by the
+//! writers' clocks. In a rolling restart, stop the next member only when the restarted one has
+//! printed that it has its keys.
 //!
 //! These rules keep each key on its replicas:
 //!
-//! - **Hand over** each key to `change.new_replicas(key, 2)`, for each change from `watch_assignment`. The new replicas
-//!   include a member that has restarted, or has dropped out and returned. Send batches, or each key costs a round trip.
-//! - **Mark the last batch**, and send it to every member, even if it is empty. A member has its keys once it has
-//!   received the last batch of every other member, for the current assignment.
-//! - **In a rolling restart, wait until the restarted member has its keys.** `catching_up` does not know about your data.
+//! - **Hand over** each key to `change.new_replicas(key, 2)`, for each change from
+//!   `watch_assignment`. The new replicas include a member that has restarted, or has dropped out
+//!   and returned. Send batches, or each key costs a round trip.
+//! - **Mark the last batch**, and send it to every member, even if it is empty. A member has its
+//!   keys once it has received the last batch of every other member, for the current assignment.
+//! - **In a rolling restart, wait until the restarted member has its keys.** `catching_up` does not
+//!   know about your data.
 //! - **Skip a replica that does not have its keys yet** when you read.
-//! - **Repair periodically**, by copying each key to all its replicas. A hand-over alone is not enough: a copy can fail,
-//!   and a write from a node with an outdated assignment can arrive after the hand-over.
+//! - **Repair periodically**, by copying each key to all its replicas. A hand-over alone is not
+//!   enough: a copy can fail, and a write from a node with an outdated assignment can arrive after
+//!   the hand-over.
 //! - **Give each value a version**, so that a late copy does not replace a later write.
 //! - **To shut down**, drain, repair once more, and then leave.
 
@@ -140,7 +145,8 @@ impl Cache {
         answers.values().flatten().count() == REPLICAS
     }
 
-    /// Returns at the first answer of a replica that has its keys. Without one, returns the latest value of any replica.
+    /// Returns at the first answer of a replica that has its keys. Without one, returns the latest
+    /// value of any replica.
     pub(crate) async fn get(&self, key: &str) -> Option<String> {
         let assignment = self.node.assignment(is_cache);
         let replicas = assignment.replicas(key, REPLICAS);
@@ -150,7 +156,8 @@ impl Cache {
             let lookup = answer.ok().and_then(|it| serde_json::from_slice::<Lookup>(&it).ok());
             let Some(Lookup { entry, has_keys }) = lookup else { continue };
             latest = latest.max(entry);
-            // A member that is recovering from a failure may not know yet that it has missed writes.
+            // A member that is recovering from a failure may not know yet that it has missed
+            // writes.
             if has_keys && self.node.member(name.as_str()).is_some_and(|it| it.is_serving()) {
                 break;
             }
@@ -191,8 +198,9 @@ impl Cache {
         }
     }
 
-    /// Copies each key to all its replicas, because a copy can fail and a writer can use an outdated assignment. Then
-    /// drops the keys that belong to other members. Returns whether all members have confirmed their copies.
+    /// Copies each key to all its replicas, because a copy can fail and a writer can use an
+    /// outdated assignment. Then drops the keys that belong to other members. Returns whether all
+    /// members have confirmed their copies.
     async fn repair(&self) -> bool {
         let assignment = self.node.assignment(is_cache);
         let copied = self.state().entries.clone();
@@ -211,8 +219,9 @@ impl Cache {
         unconfirmed.is_empty()
     }
 
-    /// Copies each key to its `receivers`, in batches. A member without keys to receive gets an empty batch, so that it
-    /// does not wait for any. Returns the members that have not confirmed all batches, or have another assignment.
+    /// Copies each key to its `receivers`, in batches. A member without keys to receive gets an
+    /// empty batch, so that it does not wait for any. Returns the members that have not confirmed
+    /// all batches, or have another assignment.
     async fn hand_over<'a>(
         &self,
         assignment: &Assignment,

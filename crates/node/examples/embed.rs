@@ -1,5 +1,6 @@
-//! Joins a running cluster of this host and prints members and events: `cargo run --example embed --
-//! ADDR`. Clusters of several hosts need a key too: `Builder::ticket`.
+//! Joins a running cluster of this host and prints members and events:
+//! `cargo run --example embed -- ADDR`. Clusters of several hosts need a key too:
+//! `Builder::ticket`.
 
 #![allow(clippy::print_stdout)]
 

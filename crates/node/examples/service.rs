@@ -6,10 +6,11 @@
 //! curl 127.0.0.1:8080/work/order-7   # also /members, /health and /report
 //! ```
 //!
-//! On several hosts, give each member the same `HEADCOUNT_TICKET`. `RUST_LOG=info,headcount::detector=debug` shows the
-//! decisions of the failure detector.
+//! On several hosts, give each member the same `HEADCOUNT_TICKET`.
+//! `RUST_LOG=info,headcount::detector=debug` shows the decisions of the failure detector.
 //!
-//! The service tries the replicas of a key in turn, so a cut link or a frozen owner loses no request.
+//! The service tries the replicas of a key in turn, so a cut link or a frozen owner loses no
+//! request.
 //!
 //! A copy of this file in a project next to your clone needs:
 //!
@@ -42,7 +43,8 @@ const FIRST_MEMBER: &str = "127.0.0.1:7946";
 const SERVICE: &str = "work";
 const REPLICAS: usize = 3;
 
-/// The time for one replica. It is far below the detection time, so a request does not wait for a verdict.
+/// The time for one replica. It is far below the detection time, so a request does not wait for a
+/// verdict.
 const CALL_TIME: Duration = Duration::from_millis(500);
 
 /// Peers learn of a drain within this time.
@@ -54,13 +56,14 @@ fn is_worker(member: &Member) -> bool {
     member.tags().get("role").is_some_and(|role| role == "worker")
 }
 
-/// Lets this node work for the other members. The work must be idempotent: a replica that has missed its deadline may
-/// still do the work, and then the next replica does it too.
+/// Lets this node work for the other members. The work must be idempotent: a replica that has
+/// missed its deadline may still do the work, and then the next replica does it too.
 fn offer_work(node: &Node) {
     node.serve(SERVICE, |key| async move { key.to_ascii_uppercase().into() });
 }
 
-/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded assigns none.
+/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded
+/// assigns none.
 fn go_on_alone(node: &Node) -> Assignment {
     match node.doubt() {
         None => node.assignment(is_worker),

@@ -137,7 +137,8 @@ mod tests {
             tokio::spawn(run(node, changes, work, async { drop(stopped.await) }));
         }
 
-        /// Waits, and then checks that every job has `copies` workers, and that these members run them.
+        /// Waits, and then checks that every job has `copies` workers, and that these members run
+        /// them.
         async fn check(&self, copies: usize, members: &[&str], step: &str) {
             sleep(SETTLE).await;
             let running = self.running.lock().unwrap().clone();

@@ -6,16 +6,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use headcount_state::Time;
 use tokio::time::Instant;
 
-/// The engine's time when the node starts: ten years. A time cannot be negative, and members send claims
-/// that are older than this process.
+/// The engine's time when the node starts: ten years. A time cannot be negative, and members send
+/// claims that are older than this process.
 const START: Time = Time::from_millis(10 * 365 * 24 * 60 * 60 * 1_000);
 
-/// Work that is due once a period may run this much earlier or later, so that it shares a wake-up with a ping.
+/// Work that is due once a period may run this much earlier or later, so that it shares a wake-up
+/// with a ping.
 pub(crate) fn period_tolerance(period: Duration) -> Duration {
     period / 8
 }
 
-/// The clock of the engine. It never goes back, and counts the time in which the host was suspended.
+/// The clock of the engine. It never goes back, and counts the time in which the host was
+/// suspended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
     origin: Instant,
@@ -115,8 +117,8 @@ impl WallClock {
     pub(crate) fn unix_ms(&self) -> u64 {
         match self {
             WallClock::System => {
-                // Zero unless a test has paused tokio's clock. Then all nodes share its virtual time, whenever they
-                // started.
+                // Zero unless a test has paused tokio's clock. Then all nodes share its virtual
+                // time, whenever they started.
                 let skipped =
                     Instant::now().into_std().saturating_duration_since(std::time::Instant::now());
                 unix_millis().saturating_add(skipped.as_millis() as u64)
@@ -141,7 +143,8 @@ impl WallSteps {
     /// Smaller changes add up until they count.
     pub(crate) const NOISE_MS: u64 = 1_000;
 
-    /// Returns the Unix time in milliseconds, if the wall clock has stepped since this last returned one.
+    /// Returns the Unix time in milliseconds, if the wall clock has stepped since this last
+    /// returned one.
     pub(crate) fn take(&mut self, wall: &WallClock, clock: Clock) -> Option<u64> {
         self.take_at(wall.unix_ms(), clock.now().since(Time::ZERO))
     }

@@ -1,4 +1,5 @@
-//! Names that an earlier release had at the root of the crate. Programs that use them still compile.
+//! Names that an earlier release had at the root of the crate. Programs that use them still
+//! compile.
 
 use headcount_analytics as analytics;
 use headcount_heartbeat as heartbeat;

@@ -13,12 +13,13 @@ const CLOSED: &str = "it closed the connection; its handler took too long, it is
 /// What to do about overload.
 const FEWER_CALLS: &str = "make fewer calls at once, or try again later";
 
-/// Begins the `problem` of a [`NodeError::NoAnswer`] if no handler has run, because that variant cannot gain a field.
-/// A peer's text never stands at the beginning.
+/// Begins the `problem` of a [`NodeError::NoAnswer`] if no handler has run, because that variant
+/// cannot gain a field. A peer's text never stands at the beginning.
 const NOT_DELIVERED: &str = "not delivered: ";
 
-/// An error from starting or using a node. A failed operation has no effect, with one exception: if a call to another
-/// member fails, that member's handler [may have run](NodeError::may_have_run). A failed start leaves no port bound.
+/// An error from starting or using a node. A failed operation has no effect, with one exception: if
+/// a call to another member fails, that member's handler [may have run](NodeError::may_have_run). A
+/// failed start leaves no port bound.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -32,7 +33,8 @@ pub enum NodeError {
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// The ticket (join token) or the encryption keys are invalid. The error message contains no secrets.
+    /// The ticket (join token) or the encryption keys are invalid. The error message contains no
+    /// secrets.
     #[error("the {field} {problem}")]
     Secret {
         /// The name of the setting.
@@ -40,12 +42,12 @@ pub enum NodeError {
         /// What is wrong, and what to do.
         problem: String,
     },
-    /// A value is outside its limits: a protocol setting, this node's tags or its zone. The caller must correct the
-    /// value.
+    /// A value is outside its limits: a protocol setting, this node's tags or its zone. The caller
+    /// must correct the value.
     #[error("{}", redact(&.0.to_string()))]
     Protocol(headcount_swim::Error),
-    /// A key or value passed to [`Builder::initial_key`](crate::Builder::initial_key) exceeds the limits of the
-    /// key-value store.
+    /// A key or value passed to [`Builder::initial_key`](crate::Builder::initial_key) exceeds the
+    /// limits of the key-value store.
     #[error("initial_key: {0}")]
     InitialKey(#[source] headcount_store::Error),
     /// A request to evict a member was refused.
@@ -62,8 +64,9 @@ pub enum NodeError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The node would be reachable from other hosts, but has no encryption key. Set a ticket (join token) or a key, or
-    /// allow unencrypted traffic with [`Builder::plain`](crate::Builder::plain).
+    /// The node would be reachable from other hosts, but has no encryption key. Set a ticket (join
+    /// token) or a key, or allow unencrypted traffic with
+    /// [`Builder::plain`](crate::Builder::plain).
     #[error(
         "members on other hosts need a key, and this node has none; pass a ticket (`headcount \
          ticket --new --cluster NAME --seed {address}` prints one) or a key file, or choose `plain`: \
@@ -107,8 +110,8 @@ impl From<headcount_swim::Error> for NodeError {
 }
 
 impl NodeError {
-    /// For a failed call to another member: whether that member's handler may have run despite the error. See
-    /// [`CallError::may_have_run`].
+    /// For a failed call to another member: whether that member's handler may have run despite the
+    /// error. See [`CallError::may_have_run`].
     pub fn may_have_run(&self) -> bool {
         match self {
             NodeError::UnknownMember(_) => false,
@@ -142,16 +145,16 @@ pub enum CallError {
         /// Why the service call failed.
         failure: CallFailure,
     },
-    /// The called member closed the connection without giving a reason: its handler took too long, or it is stopping.
-    /// The handler may have run. If the member runs an older Headcount release, the cause may also be an unknown
-    /// service, a handler panic, or overload.
+    /// The called member closed the connection without giving a reason: its handler took too long,
+    /// or it is stopping. The handler may have run. If the member runs an older Headcount release,
+    /// the cause may also be an unknown service, a handler panic, or overload.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
         /// The name of the called member.
         member: String,
     },
-    /// The call got no capacity in time for an answer, because this node or the called member had too many calls in
-    /// flight. The handler did not run.
+    /// The call got no capacity in time for an answer, because this node or the called member had
+    /// too many calls in flight. The handler did not run.
     #[error("the service {service} of {member} is overloaded; {FEWER_CALLS}")]
     #[non_exhaustive]
     Overloaded {
@@ -160,8 +163,8 @@ pub enum CallError {
         /// The name of the service.
         service: String,
     },
-    /// The called member is unknown, did not answer or has banned this node. Also returned if the request is too large,
-    /// or if this node has stopped.
+    /// The called member is unknown, did not answer or has banned this node. Also returned if the
+    /// request is too large, or if this node has stopped.
     #[error(transparent)]
     Node(#[from] NodeError),
 }
@@ -174,9 +177,10 @@ impl std::fmt::Debug for CallError {
 }
 
 impl CallError {
-    /// Returns true if the service's handler may have run or may still run. This includes every case in which the
-    /// outcome is unknown, and always [`NodeError::Stopped`]. False means that the call had no effect and is safe to
-    /// retry, as when the call reached its deadline before it was sent.
+    /// Returns true if the service's handler may have run or may still run. This includes every
+    /// case in which the outcome is unknown, and always [`NodeError::Stopped`]. False means that
+    /// the call had no effect and is safe to retry, as when the call reached its deadline before it
+    /// was sent.
     pub fn may_have_run(&self) -> bool {
         match self {
             CallError::Service { failure, .. } => *failure != CallFailure::UnknownService,
@@ -214,7 +218,8 @@ impl From<CallError> for NodeError {
     }
 }
 
-/// `ENFILE` and `EMFILE`, which have no `ErrorKind`. Their numbers are the same on Linux, macOS and the BSDs.
+/// `ENFILE` and `EMFILE`, which have no `ErrorKind`. Their numbers are the same on Linux, macOS and
+/// the BSDs.
 const TOO_MANY_FILES: [i32; 2] = [23, 24];
 
 fn remedy(error: &io::Error) -> &'static str {

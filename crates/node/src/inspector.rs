@@ -37,7 +37,8 @@ pub use crate::view::history::{FailureDocument, HistoryDocument};
 pub use crate::view::vitals::VitalsView;
 use crate::view::{HealthView, QuorumView, RemoteDocument, View};
 
-/// An inspector has no clock. Ages count back from this time, which is later than any of them is long.
+/// An inspector has no clock. Ages count back from this time, which is later than any of them is
+/// long.
 const NOW: Time = Time::from_micros(1 << 60);
 
 /// The pause after a node had no room for another inspector.
@@ -126,7 +127,8 @@ impl std::fmt::Debug for InspectError {
 }
 
 impl Inspector {
-    /// Takes the cluster's name and the keys from the settings of a node. Without keys, it inspects unencrypted nodes.
+    /// Takes the cluster's name and the keys from the settings of a node. Without keys, it inspects
+    /// unencrypted nodes.
     ///
     /// # Errors
     /// The ticket or the keys are invalid, or cannot be read.
@@ -151,8 +153,9 @@ impl Inspector {
         Inspector { history: Some(member.unwrap_or_default().to_owned()), ..self.clone() }
     }
 
-    /// As [`Inspector::inspect`], at an address that may belong to a stranger by now. It does not ask for the name of
-    /// another cluster, because the stranger would count that as a rejected frame.
+    /// As [`Inspector::inspect`], at an address that may belong to a stranger by now. It does not
+    /// ask for the name of another cluster, because the stranger would count that as a rejected
+    /// frame.
     ///
     /// # Errors
     /// See [`InspectError`].
@@ -164,7 +167,8 @@ impl Inspector {
         self.read_view(ClusterId::of(&self.cluster), &[address], deadline).await
     }
 
-    /// Asks the node at `address` (`host:port`) what it knows. The deadline includes the lookup. Cancel safe.
+    /// Asks the node at `address` (`host:port`) what it knows. The deadline includes the lookup.
+    /// Cancel safe.
     ///
     /// # Errors
     /// See [`InspectError`].
@@ -207,9 +211,9 @@ impl Inspector {
         }
     }
 
-    /// The name of a node's cluster. A node refuses a frame of another cluster without reading it. The header of that
-    /// refusal has the id of the node's own cluster, which a request for its view needs. An encrypted node never gets
-    /// this far, because its handshake depends on that id.
+    /// The name of a node's cluster. A node refuses a frame of another cluster without reading it.
+    /// The header of that refusal has the id of the node's own cluster, which a request for its
+    /// view needs. An encrypted node never gets this far, because its handshake depends on that id.
     fn cluster_name<'a>(
         &'a self,
         addresses: &'a [SocketAddr],
@@ -394,8 +398,9 @@ impl Inspector {
     }
 }
 
-/// Adds the problem `cut_off` to the view of a node that runs 0.1.7 or older, and reports a likely partition only as the
-/// cause in its health. Also replaces that node's advice to forget the silent members.
+/// Adds the problem `cut_off` to the view of a node that runs 0.1.7 or older, and reports a likely
+/// partition only as the cause in its health. Also replaces that node's advice to forget the silent
+/// members.
 pub fn add_partition(view: &mut View, health: &HealthView) {
     let is_listed = view.problems.iter().any(|problem| problem.is(ProblemKind::CutOff));
     if is_listed || !view.joined || health.cause.as_deref() != Some("cut_off") {

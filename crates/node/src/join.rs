@@ -26,7 +26,8 @@ pub struct JoinReport {
 pub struct SeedReport {
     /// The seed as passed to [`crate::Node::join`].
     pub seed: String,
-    /// The address that this node tried to join through. `None` if the seed's host name was not resolved.
+    /// The address that this node tried to join through. `None` if the seed's host name was not
+    /// resolved.
     pub address: Option<SocketAddr>,
     /// The result of the attempt to join through this seed address.
     pub outcome: SeedOutcome,
@@ -45,7 +46,8 @@ pub enum SeedOutcome {
     Failed(SeedError),
     /// The seed's name does not resolve.
     Unresolved(String),
-    /// The join ended before this seed answered, because another seed succeeded or the deadline passed.
+    /// The join ended before this seed answered, because another seed succeeded or the deadline
+    /// passed.
     Pending,
 }
 

@@ -1,7 +1,7 @@
 //! Encryption keys, and tickets (join tokens).
 //!
-//! All members share one key of 32 random bytes. A process without the key can neither read nor send cluster traffic.
-//! `docs/security.md` describes key rotation in a running cluster.
+//! All members share one key of 32 random bytes. A process without the key can neither read nor
+//! send cluster traffic. `docs/security.md` describes key rotation in a running cluster.
 //!
 //! ```
 //! use headcount::keys::{self, KeyList, Ticket};
@@ -83,7 +83,8 @@ impl KeySettings {
         Ok(Some(ticket))
     }
 
-    /// Whether the node is sure to refuse unencrypted traffic. A pipe can be read only once, and may say `plain`.
+    /// Whether the node is sure to refuse unencrypted traffic. A pipe can be read only once, and
+    /// may say `plain`.
     pub(crate) async fn refuse_plain(&self, cluster: &str) -> bool {
         if self.file.as_ref().is_some_and(|path| !path.is_file()) {
             return false;

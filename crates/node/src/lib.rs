@@ -4,7 +4,8 @@
 //! This is the main crate for users: start here to embed Headcount in a Rust program.
 //!
 //! A [`Node`] makes its process a member of a cluster. It gossips with random peers over UDP and
-//! TCP, on one port number, and shows which members are alive. It runs on a [tokio] runtime with I/O and time enabled.
+//! TCP, on one port number, and shows which members are alive. It runs on a [tokio] runtime with
+//! I/O and time enabled.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -34,10 +35,11 @@
 //! ```
 //!
 //! # Beyond membership
-//! - **Key-value store.** [`store`] replicates each member's keys, shared maps and broadcast messages to all members.
+//! - **Key-value store.** [`store`] replicates each member's keys, shared maps and broadcast
+//!   messages to all members.
 //! - **Sharding.** [`Node::assignment`] gives each key an owner and replicas. See [`ownership`].
-//! - **Calls between members.** Register a handler with [`Node::serve`]. Seven methods call a handler. If in doubt, use
-//!   [`Node::try_call`].
+//! - **Calls between members.** Register a handler with [`Node::serve`]. Seven methods call a
+//!   handler. If in doubt, use [`Node::try_call`].
 //!
 //! | to | use |
 //! |---|---|
@@ -52,10 +54,11 @@
 //! [`tokio::task::spawn_blocking`], or set [`Builder::dedicated_thread`].
 //!
 //! # What to rely on
-//! - One task runs the protocol. Code that reads the node's state never waits for this task, and never blocks it.
-//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member. Both reflect every event
-//!   delivered so far. [`Node::events`] begins with a snapshot, and tells a slow reader when events were skipped.
-//!   [`Node::watch`] provides only the latest member list.
+//! - One task runs the protocol. Code that reads the node's state never waits for this task, and
+//!   never blocks it.
+//! - [`Node::members`] is a snapshot. [`Node::member`] looks up one member. Both reflect every
+//!   event delivered so far. [`Node::events`] begins with a snapshot, and tells a slow reader when
+//!   events were skipped. [`Node::watch`] provides only the latest member list.
 //! - [`Node::quorum`] guards work that must not run on both sides of a network partition.
 //! - Network problems never stop a node or return errors. Malformed datagrams, datagrams of other
 //!   clusters and socket errors are counted in [`Node::stats`]. [`Node::condition`] shows whether
@@ -69,16 +72,19 @@
 //! - `testing`: the module `testing` runs clusters in memory, for your own tests.
 //!
 //! # Encryption
-//! All traffic is encrypted once a node has a ticket (join token) or a key: [`Builder::ticket`], [`Builder::key_file`].
-//! A node that other hosts can reach must have a ticket or a key, or opt out with [`Builder::plain`].
+//! All traffic is encrypted once a node has a ticket (join token) or a key: [`Builder::ticket`],
+//! [`Builder::key_file`]. A node that other hosts can reach must have a ticket or a key, or opt out
+//! with [`Builder::plain`].
 //!
 //! # Logs
-//! Logs go through `tracing`, in a span `headcount` with the fields `cluster` and `node`. Log events have these fields
-//! where they apply: `event` (what happened, in lower case), `member` (a name), `address`, `status` (alive, suspect,
-//! failed, left), `peer` (an address), `direction` (send, receive, accept), `error` and `problem` (the kind of problem,
-//! as listed in [`Node::problems`]).
+//! Logs go through `tracing`, in a span `headcount` with the fields `cluster` and `node`. Log
+//! events have these fields where they apply: `event` (what happened, in lower case), `member` (a
+//! name), `address`, `status` (alive, suspect, failed, left), `peer` (an address), `direction`
+//! (send, receive, accept), `error` and `problem` (the kind of problem, as listed in
+//! [`Node::problems`]).
 //!
-//! The span has the level `error` and the target `headcount::span`. A filter that lists single targets must include it.
+//! The span has the level `error` and the target `headcount::span`. A filter that lists single
+//! targets must include it.
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 

@@ -30,7 +30,8 @@ struct Sorted {
     members: Vec<Arc<Member>>,
     /// The positions of those members that still have a record.
     recorded: Vec<usize>,
-    /// When those members failed that may still run. Without sessions, which fall silent with their agent.
+    /// When those members failed that may still run. Without sessions, which fall silent with their
+    /// agent.
     silent_hosts: Vec<Time>,
 }
 
@@ -79,7 +80,8 @@ impl Missing {
         self.by_id.get(&id)?.successor.as_ref()
     }
 
-    /// Whether a failed member was only silent: its port has not refused, and no member has taken its place.
+    /// Whether a failed member was only silent: its port has not refused, and no member has taken
+    /// its place.
     pub(crate) fn may_run(&self, member: &Member) -> bool {
         member.evidence().is_none_or(|evidence| evidence.reason != Reason::Refused)
             && self.successor_of(member.id()).is_none()

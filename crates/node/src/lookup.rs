@@ -1,6 +1,7 @@
 //! Looks up host names with the system's resolver, which may be slow and cannot be cancelled.
 //!
-//! This module also serves the `headcount` program and the Python package. It is no stable interface.
+//! This module also serves the `headcount` program and the Python package. It is no stable
+//! interface.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -15,20 +16,24 @@ use tokio::time::timeout;
 
 use crate::task::BoxedCall;
 
-/// The resolver normally gives up first. glibc waits 5 s for each silent name server, in each search domain.
+/// The resolver normally gives up first. glibc waits 5 s for each silent name server, in each
+/// search domain.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Answer = io::Result<Vec<SocketAddr>>;
 
-/// The callers of each running lookup, by process id and host name. A forked child lacks the threads of its parent.
+/// The callers of each running lookup, by process id and host name. A forked child lacks the
+/// threads of its parent.
 type Running = BTreeMap<(u32, String), Vec<Weak<Sender<Answer>>>>;
 
 static RUNNING: Mutex<Running> = Mutex::new(BTreeMap::new());
 
-/// Returns the addresses of `host:port`: at least one, in the resolver's order. An IP address needs no lookup.
+/// Returns the addresses of `host:port`: at least one, in the resolver's order. An IP address needs
+/// no lookup.
 ///
-/// A process runs at most one lookup for each host name, and all callers share its answer. A caller may stop waiting at
-/// any time. The lookup then continues, and delays neither the shutdown of the runtime nor the exit.
+/// A process runs at most one lookup for each host name, and all callers share its answer. A caller
+/// may stop waiting at any time. The lookup then continues, and delays neither the shutdown of the
+/// runtime nor the exit.
 ///
 /// # Errors
 /// The port is missing, the name does not resolve, or the resolver has not answered within 60 s
@@ -41,8 +46,9 @@ fn lookup_boxed(address: &str) -> BoxedCall<'_, Answer> {
     Box::pin(lookup_with(address, |host| Ok(format!("{host}:0").to_socket_addrs()?.collect())))
 }
 
-/// What is wrong with a seed, given as `host:port`, whose host looks like a port, and the remedy. The resolver would read
-/// 7001 as 0.0.27.89. It reads 0 and larger numbers as addresses that can work.
+/// What is wrong with a seed, given as `host:port`, whose host looks like a port, and the remedy.
+/// The resolver would read 7001 as 0.0.27.89. It reads 0 and larger numbers as addresses that can
+/// work.
 pub fn port_as_host(seed: &str) -> Option<(String, String)> {
     let (host, _) = seed.rsplit_once(':')?;
     let port = host.parse::<u16>().ok().filter(|port| *port != 0)?;
@@ -50,8 +56,9 @@ pub fn port_as_host(seed: &str) -> Option<(String, String)> {
     Some((format!("{host:?} is only a number"), remedy))
 }
 
-/// The address to use instead of a loopback address of `host`: one of `found` that this host has and others can reach, IPv4
-/// first. Debian maps a host's own name to 127.0.1.1, whatever other addresses the name has.
+/// The address to use instead of a loopback address of `host`: one of `found` that this host has
+/// and others can reach, IPv4 first. Debian maps a host's own name to 127.0.1.1, whatever other
+/// addresses the name has.
 pub(crate) fn beyond_loopback(host: &str, found: &[SocketAddr]) -> Option<SocketAddr> {
     if host.split('.').any(|label| label.eq_ignore_ascii_case("localhost")) {
         return None;

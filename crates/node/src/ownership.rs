@@ -1,7 +1,8 @@
 //! Which members own a key, for sharding and replication.
 //!
-//! Keys are assigned by rendezvous hashing (Thaler and Ravishankar, 1998): every member has a score for every key,
-//! and the highest score wins. When one of N members joins or leaves, about one key in N gets a new owner.
+//! Keys are assigned by rendezvous hashing (Thaler and Ravishankar, 1998): every member has a score
+//! for every key, and the highest score wins. When one of N members joins or leaves, about one key
+//! in N gets a new owner.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -45,22 +46,22 @@ const KEY_SEED: u64 = 0x68ea_dc07;
 
 /// An immutable assignment of keys to members. Cheap to clone.
 ///
-/// The assignment depends only on gossiped state, so nodes with the same member list compute the same assignment.
-/// Member lists are eventually consistent: during a change or a network partition, two members can both consider
-/// themselves the owner of a key.
+/// The assignment depends only on gossiped state, so nodes with the same member list compute the
+/// same assignment. Member lists are eventually consistent: during a change or a network partition,
+/// two members can both consider themselves the owner of a key.
 ///
 /// Even if this node cannot reach a member, that member keeps its keys until it is declared failed.
-/// [`Member::is_unreachable`] tells whether this node could reach the member when the assignment was made.
-/// A member also owns keys during its recovery period after a failure. If a replica's [`Member::is_serving`] is false,
-/// prefer the next replica.
+/// [`Member::is_unreachable`] tells whether this node could reach the member when the assignment
+/// was made. A member also owns keys during its recovery period after a failure. If a replica's
+/// [`Member::is_serving`] is false, prefer the next replica.
 #[derive(Clone, Debug, Default)]
 pub struct Assignment {
     members: SortedMembers,
 }
 
 impl Assignment {
-    /// Creates an assignment of keys to the given members. A member gets keys only if it is live (alive or suspect) and
-    /// its serving state is [`Serving::Serving`](crate::Serving::Serving).
+    /// Creates an assignment of keys to the given members. A member gets keys only if it is live
+    /// (alive or suspect) and its serving state is [`Serving::Serving`](crate::Serving::Serving).
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Assignment {
         let members = members.into_iter().filter(|it| takes_keys(it));
         Assignment::sorted(members.map(|it| (it.id(), Arc::new(it.clone()))).collect())
@@ -81,8 +82,9 @@ impl Assignment {
         Assignment { members: Arc::new(members[..omitted].iter().chain(rest).cloned().collect()) }
     }
 
-    /// A hash of the members' names and zones. Assignments with equal ids give every key the same replicas. The id is
-    /// the same on all platforms and in all versions, so nodes can compare their ids.
+    /// A hash of the members' names and zones. Assignments with equal ids give every key the same
+    /// replicas. The id is the same on all platforms and in all versions, so nodes can compare
+    /// their ids.
     pub fn id(&self) -> u64 {
         self.members().fold(0, |hash, member| {
             xxh3_64_with_seed(
@@ -97,21 +99,23 @@ impl Assignment {
         self.members.iter().map(|(_, member)| &**member)
     }
 
-    /// The owner of `key`; `None` if there are no members. Takes time proportional to the number of members.
+    /// The owner of `key`; `None` if there are no members. Takes time proportional to the number of
+    /// members.
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
         let score = scores(key.as_ref());
         self.members.iter().max_by_key(|(id, _)| score(*id)).map(|(_, member)| &**member)
     }
 
-    /// Returns the members that should store a copy of the given key, starting with the key's owner. The list has
-    /// `count` entries, or fewer if there are not enough members.
+    /// Returns the members that should store a copy of the given key, starting with the key's
+    /// owner. The list has `count` entries, or fewer if there are not enough members.
     ///
-    /// Replicas are spread over the zones as evenly as possible. Members without a zone count as one zone. When one
-    /// replica of a key fails or leaves, the key stays assigned to its other replicas.
+    /// Replicas are spread over the zones as evenly as possible. Members without a zone count as
+    /// one zone. When one replica of a key fails or leaves, the key stays assigned to its other
+    /// replicas.
     /// The new owner is not always one of them.
     ///
-    /// Uneven zones give uneven loads. With two replicas, a zone of five members and a zone of one, the lone member
-    /// holds a copy of every key.
+    /// Uneven zones give uneven loads. With two replicas, a zone of five members and a zone of one,
+    /// the lone member holds a copy of every key.
     pub fn replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         let score = scores(key.as_ref());
         let mut replicas: Vec<&Member> = self.members().collect();
@@ -123,7 +127,8 @@ impl Assignment {
             ranked.push((*seen, member));
             *seen += 1;
         }
-        // The sort is stable, so the best member of each zone comes first, in the order of the scores.
+        // The sort is stable, so the best member of each zone comes first, in the order of the
+        // scores.
         ranked.sort_by_key(|(rank_in_zone, _)| *rank_in_zone);
         ranked.into_iter().take(count).map(|(_, member)| member).collect()
     }
@@ -134,7 +139,8 @@ impl Assignment {
     }
 }
 
-/// The score of each member for `key`. The id breaks ties. Scores are the same on all platforms and in all versions.
+/// The score of each member for `key`. The id breaks ties. Scores are the same on all platforms and
+/// in all versions.
 #[doc(hidden)]
 pub fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
     let key = xxh3_64_with_seed(key, KEY_SEED);
@@ -151,7 +157,8 @@ pub fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Change {
-    /// The assignment of keys to members before this change. In a stream's first item, this assignment has no members.
+    /// The assignment of keys to members before this change. In a stream's first item, this
+    /// assignment has no members.
     pub old: Assignment,
     /// The current assignment.
     pub new: Assignment,
@@ -162,9 +169,10 @@ pub struct Change {
 }
 
 impl Change {
-    /// The members that need a copy of `key` after this change, given `count` replicas per key. These members are
-    /// replicas of the key in the new assignment, but were not replicas in the old assignment. A replica also counts as
-    /// new if it has restarted, or was removed from the assignment and added again.
+    /// The members that need a copy of `key` after this change, given `count` replicas per key.
+    /// These members are replicas of the key in the new assignment, but were not replicas in the
+    /// old assignment. A replica also counts as new if it has restarted, or was removed from the
+    /// assignment and added again.
     pub fn new_replicas(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Member> {
         // A replica among all members is also a replica among any part of them.
         let before = [&self.old, &self.all].map(|assignment| assignment.replicas(&key, count));
@@ -186,11 +194,13 @@ pub struct Changes {
     compared: Option<Members>,
     unreported: Unreported,
     runtime: Handle,
-    /// Ends when the next change may be reported. It is a task, so that any executor can poll the stream.
+    /// Ends when the next change may be reported. It is a task, so that any executor can poll the
+    /// stream.
     pause: Option<JoinHandle<()>>,
 }
 
-/// What the events since the last report have shown. A snapshot would hide changes that were undone.
+/// What the events since the last report have shown. A snapshot would hide changes that were
+/// undone.
 #[derive(Default)]
 struct Unreported {
     added: BTreeMap<MemberId, Arc<Member>>,
@@ -288,23 +298,25 @@ impl fmt::Debug for Changes {
 }
 
 impl Node {
-    /// Returns the current assignment of keys to members, for sharding and replication. The filter `select` chooses
-    /// which members may own keys. See [`Assignment::of`].
+    /// Returns the current assignment of keys to members, for sharding and replication. The filter
+    /// `select` chooses which members may own keys. See [`Assignment::of`].
     ///
-    /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes see the same values
-    /// for these attributes. Select the members that do the work: with `|_| true`, an agent that joins gets keys too.
+    /// All nodes must use the same `select` filter. Filter by name, tags or zone, because all nodes
+    /// see the same values for these attributes. Select the members that do the work: with
+    /// `|_| true`, an agent that joins gets keys too.
     ///
-    /// A node that has not joined yet assigns every key to itself. Use [`Node::owns`] to decide whether to act on a key.
+    /// A node that has not joined yet assigns every key to itself. Use [`Node::owns`] to decide
+    /// whether to act on a key.
     pub fn assignment(&self, select: impl Fn(&Member) -> bool) -> Assignment {
         Assignment::select(self.shared().key_holders(), select)
     }
 
-    /// Whether this node owns `key` in [`Node::assignment`], and has no [doubt](Node::doubt) about its member list. Call
-    /// it for each request: it takes time proportional to the number of members, and copies no list. For long-running
-    /// work, use [`Node::watch_ownership`].
+    /// Whether this node owns `key` in [`Node::assignment`], and has no [doubt](Node::doubt) about
+    /// its member list. Call it for each request: it takes time proportional to the number of
+    /// members, and copies no list. For long-running work, use [`Node::watch_ownership`].
     ///
-    /// This is not a lock. While member lists differ, as in a partition with several members on each side, a key can have
-    /// two owners.
+    /// This is not a lock. While member lists differ, as in a partition with several members on
+    /// each side, a key can have two owners.
     #[must_use]
     pub fn owns(&self, key: impl AsRef<[u8]>, select: impl Fn(&Member) -> bool) -> bool {
         if self.shared().published_doubt().is_some() {
@@ -319,17 +331,20 @@ impl Node {
             && self.doubt().is_none()
     }
 
-    /// Returns a stream of changes to [`Node::assignment`], which maps keys to members for sharding. Use the stream to
-    /// move data to its new owners.
+    /// Returns a stream of changes to [`Node::assignment`], which maps keys to members for
+    /// sharding. Use the stream to move data to its new owners.
     ///
-    /// The assignment changes when a member is added or removed, restarts, or moves to another zone. The stream first
-    /// reports the current assignment, as a change from an empty assignment. The stream does not keep the node running.
+    /// The assignment changes when a member is added or removed, restarts, or moves to another
+    /// zone. The stream first reports the current assignment, as a change from an empty assignment.
+    /// The stream does not keep the node running.
     ///
-    /// If changes come in a burst or you read the stream slowly, several changes are merged into one. For example, if a
-    /// member leaves and returns, you may get one change with the same members before and after.
+    /// If changes come in a burst or you read the stream slowly, several changes are merged into
+    /// one. For example, if a member leaves and returns, you may get one change with the same
+    /// members before and after.
     ///
-    /// If you fall too far behind, the stream [misses membership events](Event::Gap) and cannot tell which replicas
-    /// kept their data. The next change then reports that every replica needs a new copy of its keys.
+    /// If you fall too far behind, the stream [misses membership events](Event::Gap) and cannot
+    /// tell which replicas kept their data. The next change then reports that every replica needs a
+    /// new copy of its keys.
     pub fn watch_assignment(
         &self,
         select: impl Fn(&Member) -> bool + Send + Sync + 'static,

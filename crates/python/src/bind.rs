@@ -1,7 +1,7 @@
 //! Chooses the address of a node whose `bind=` is missing or a port range.
 //!
-//! The workers of a host have the same settings. The first takes the port of a seed that names this host, and the
-//! others take any free port.
+//! The workers of a host have the same settings. The first takes the port of a seed that names this
+//! host, and the others take any free port.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -69,7 +69,8 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
 
     let are_literal = seeds.iter().all(|seed| seed.parse::<SocketAddr>().is_ok());
     if !of_workers.is_empty() && are_literal && options.bootstrap_expect == 0 {
-        // If all seeds lead to this node after a takeover, it starts the cluster, as the first worker did.
+        // If all seeds lead to this node after a takeover, it starts the cluster, as the first
+        // worker did.
         builder = builder.bootstrap_expect(1);
     }
 
@@ -149,13 +150,15 @@ fn is_loopback(seed: &str) -> bool {
     seed.starts_with("localhost:") || seed.parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback())
 }
 
-/// The address of each seed on this host, IPv4 first. The node itself reports seeds that do not resolve.
+/// The address of each seed on this host, IPv4 first. The node itself reports seeds that do not
+/// resolve.
 async fn on_this_host(seeds: &[String]) -> Vec<SocketAddr> {
     let quick = join_all(seeds.iter().map(|seed| timeout(LOOKUP_TIMEOUT, lookup(seed)))).await;
     let is_pending = quick.iter().any(Result::is_err);
     let mut answers: Vec<_> = quick.into_iter().flatten().flatten().collect();
     if answers.is_empty() && is_pending {
-        // The node cannot join before a name resolves, and without the answer no worker would take the seed's port.
+        // The node cannot join before a name resolves, and without the answer no worker would take
+        // the seed's port.
         answers.extend(join_all(seeds.iter().map(|seed| lookup(seed))).await.into_iter().flatten());
     }
     let is_own = |address: &SocketAddr| UdpSocket::bind((address.ip(), 0)).is_ok();

@@ -12,7 +12,8 @@ use crate::error::of_call;
 use crate::runtime::spawn;
 use crate::source::Source;
 
-/// Marks the calls that a handler makes. They have capacity of their own, so that handlers cannot deadlock.
+/// Marks the calls that a handler makes. They have capacity of their own, so that handlers cannot
+/// deadlock.
 #[pyclass(frozen, module = "headcount._native")]
 pub(crate) struct Scope(pub(crate) CallScope);
 

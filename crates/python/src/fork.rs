@@ -54,8 +54,8 @@ impl<T> Drop for ProcessBound<T> {
     }
 }
 
-/// Keeps the runtime's thread between two tasks until it is dropped. The thread holds no lock there, and has
-/// registered every socket that it has opened.
+/// Keeps the runtime's thread between two tasks until it is dropped. The thread holds no lock
+/// there, and has registered every socket that it has opened.
 #[pyclass(frozen, module = "headcount._native")]
 pub(crate) struct Pause {
     /// The inodes of the sockets of all nodes. Empty on systems without `/proc`.
@@ -77,8 +77,9 @@ impl Pause {
     }
 }
 
-/// The file in which Linux lists what a runtime waits for: see proc_pid_fdinfo(5). A wrapper of the transport would
-/// miss the sockets that a transport keeps to itself, and streams that are still connecting.
+/// The file in which Linux lists what a runtime waits for: see proc_pid_fdinfo(5). A wrapper of the
+/// transport would miss the sockets that a transport keeps to itself, and streams that are still
+/// connecting.
 pub(crate) struct Epoll(PathBuf);
 
 impl Epoll {

@@ -18,7 +18,8 @@ use crate::source::Source;
 /// The pause before a seed that did not answer is asked again. It may be starting.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The members of the first seed that answers and has joined, or else of any that answers; and whether it has joined.
+/// The members of the first seed that answers and has joined, or else of any that answers; and
+/// whether it has joined.
 #[pyfunction]
 pub(crate) fn inspect(
     cluster: Option<String>,

@@ -29,7 +29,8 @@ pub(crate) fn row(leader: Leader) -> LeaderRow {
     (leader.group, leader.member, leader.token.0)
 }
 
-/// Makes the node a voter or a client of the voters. `None` if the options name no voters that can elect leaders.
+/// Makes the node a voter or a client of the voters. `None` if the options name no voters that can
+/// elect leaders.
 pub(crate) async fn elections(node: &Node, options: &Options) -> PyResult<Option<Elections>> {
     let Some(directory) = &options.arbiter else {
         return Ok(Voters::new(&options.voters).ok().map(|voters| Elections::client(node, voters)));

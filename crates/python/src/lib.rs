@@ -1,4 +1,5 @@
-//! `headcount._native`, on which the Python package is built. `python/headcount/_native.pyi` has its types.
+//! `headcount._native`, on which the Python package is built. `python/headcount/_native.pyi` has
+//! its types.
 //!
 //! This crate is internal: users install the Python package `headcount`.
 //!

@@ -201,7 +201,8 @@ impl Node {
 
     fn forget(&self, name: String) -> PyResult<Source> {
         let node = self.running()?;
-        // Once the record of a failed member has expired, only the problems name it, and their list may be cut short.
+        // Once the record of a failed member has expired, only the problems name it, and their list
+        // may be cut short.
         let may_be_missing = || {
             let mut problems = node.problems().into_iter();
             problems.any(|it| it.about.as_ref() == Some(&name) || it.kind == "more_members")
@@ -269,8 +270,8 @@ impl Node {
         Ok(asked.map_err(crate::error::limit)?.map(lead::row))
     }
 
-    /// Leaves within a time, if one is given, and stops. This goes on if the caller is cancelled. Yields whether the
-    /// last writes were delivered.
+    /// Leaves within a time, if one is given, and stops. This goes on if the caller is cancelled.
+    /// Yields whether the last writes were delivered.
     fn stop(&self, leave_within: Option<f64>) -> PyResult<Source> {
         let deadline = leave_within.map(|seconds| duration("timeout", seconds)).transpose()?;
         let node = self.node.get()?.clone();

@@ -1,11 +1,12 @@
 //! Keeps a seed's port open while the workers of a host are replaced.
 //!
-//! In a graceful reload the new workers start before the old ones exit, so none of them gets the seed's port. A running
-//! node cannot change its port. So a worker binds the seed's port once it is free, and forwards its traffic to the
-//! node, as a load balancer would.
+//! In a graceful reload the new workers start before the old ones exit, so none of them gets the
+//! seed's port. A running node cannot change its port. So a worker binds the seed's port once it is
+//! free, and forwards its traffic to the node, as a load balancer would.
 //!
-//! The port may also belong to an agent or to a node with a fixed `bind=`, which needs it back after a restart. So a
-//! worker that holds the port sets a [`marker`], and only a marked port is taken over.
+//! The port may also belong to an agent or to a node with a fixed `bind=`, which needs it back
+//! after a restart. So a worker that holds the port sets a [`marker`], and only a marked port is
+//! taken over.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,10 +28,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// An exiting process may close its marker before its port, so one attempt is not enough.
 const TAKEOVER_ATTEMPTS: u32 = 5;
 
-/// At most this many streams, and this many datagrams, are forwarded at once. Further ones wait in the kernel.
+/// At most this many streams, and this many datagrams, are forwarded at once. Further ones wait in
+/// the kernel.
 const FORWARDED_MAX: usize = 64;
 
-/// A join takes one exchange of member tables. The limit frees the place of a peer that has vanished.
+/// A join takes one exchange of member tables. The limit frees the place of a peer that has
+/// vanished.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
 
 const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
@@ -44,7 +47,8 @@ const DATAGRAM_BYTES_MAX: usize = u16::MAX as usize;
 pub(crate) struct SeedPorts(JoinSet<()>);
 
 impl SeedPorts {
-    /// The node has bound `own` itself. `of_workers` are the seeds that other workers held a moment ago.
+    /// The node has bound `own` itself. `of_workers` are the seeds that other workers held a moment
+    /// ago.
     pub(crate) fn start(
         node: &Node,
         seeds: &[SocketAddr],
@@ -142,7 +146,8 @@ async fn exchange(datagram: Vec<u8>, target: SocketAddr) -> io::Result<Vec<u8>> 
     Ok(reply)
 }
 
-/// An abstract Unix socket. Like a port, it belongs to a network namespace and disappears with its process.
+/// An abstract Unix socket. Like a port, it belongs to a network namespace and disappears with its
+/// process.
 #[cfg(target_os = "linux")]
 mod marker {
     use std::io;

@@ -1,7 +1,8 @@
 //! Futures and streams for Python.
 //!
-//! Python's own thread polls them. So there is no second queue: an item stays in its stream until a reader takes it,
-//! a cancelled reader loses none, and a slow reader sees what a slow reader sees in Rust.
+//! Python's own thread polls them. So there is no second queue: an item stays in its stream until a
+//! reader takes it, a cancelled reader loses none, and a slow reader sees what a slow reader sees
+//! in Rust.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -94,7 +95,8 @@ impl Source {
         self.waiters.key
     }
 
-    /// The next item in a tuple. If there is none yet, `bell` rings later. Raises `EOFError` at the end.
+    /// The next item in a tuple. If there is none yet, `bell` rings later. Raises `EOFError` at the
+    /// end.
     fn poll(&self, py: Python<'_>, bell: Option<&Bell>) -> PyResult<Option<(Py<PyAny>,)>> {
         let items = self.items.get()?;
         if let Some(bell) = bell {

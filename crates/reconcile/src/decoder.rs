@@ -80,8 +80,8 @@ impl Decoder {
         !self.remainders.is_empty() && self.unsolved == 0 && !self.broken
     }
 
-    /// How many symbols to have next if the decoder is not complete: twice as many, and an eighth more
-    /// once there are 1,500. `None` if further symbols do not help, because there are too many
+    /// How many symbols to have next if the decoder is not complete: twice as many, and an eighth
+    /// more once there are 1,500. `None` if further symbols do not help, because there are too many
     /// differences, or the decoder is broken.
     pub fn next_len(&self) -> Option<usize> {
         let len = self.len();

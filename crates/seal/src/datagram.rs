@@ -5,18 +5,20 @@
 //!   | 'H' | 2 | key id | member id | instance | number | sealed compact datagram | tag |
 //!   |  1  | 1 |   1    |  8, LE    |  8, LE   | 6, LE  |                         | 16  |
 //! ```
-//! The cipher is AES-256-GCM-SIV (RFC 8452). The header is authenticated, the rest encrypted. The encrypted payload
-//! does not repeat the sender and the number, so encryption adds only 10 bytes to a ping.
+//! The cipher is AES-256-GCM-SIV (RFC 8452). The header is authenticated, the rest encrypted. The
+//! encrypted payload does not repeat the sender and the number, so encryption adds only 10 bytes to
+//! a ping.
 //!
 //! - The key id is the first nonzero byte of the SHA-256 hash of the cluster's key.
-//! - The cipher's key is `HKDF-SHA256(key, salt = cluster id, info = "headcount datagram 2" | member id | instance)`,
-//!   with each id as 8 bytes, little endian. So a process needs neither random nonces nor a counter that survives
-//!   restarts.
-//! - The nonce is 4 zero bytes followed by `number` as 8 bytes, big endian. That counter never repeats within a
-//!   process. Two processes that resume from one snapshot reuse nonces, but this cipher then reveals only whether two
-//!   datagrams are identical.
-//! - To prevent replays, a node rejects the last 32 numbers that it has received from a process, and all older ones. It
-//!   stores nothing about a process until it has decrypted one of its datagrams.
+//! - The cipher's key is `HKDF-SHA256(key, salt = cluster id, info = "headcount datagram 2" |
+//!   member id | instance)`, with each id as 8 bytes, little endian. So a process needs neither
+//!   random nonces nor a counter that survives restarts.
+//! - The nonce is 4 zero bytes followed by `number` as 8 bytes, big endian. That counter never
+//!   repeats within a process. Two processes that resume from one snapshot reuse nonces, but this
+//!   cipher then reveals only whether two datagrams are identical.
+//! - To prevent replays, a node rejects the last 32 numbers that it has received from a process,
+//!   and all older ones. It stores nothing about a process until it has decrypted one of its
+//!   datagrams.
 //!
 //! Each process has its own key, because random nonces under a shared key are safe for only 2^32
 //! datagrams, which a large cluster sends in days.
@@ -42,7 +44,8 @@ const NUMBER_BYTES: usize = 6;
 /// A sealed datagram is at most this many bytes longer than the plain one.
 pub const SEAL_BYTES_MAX: usize = 18;
 
-/// The capacity of each of the two maps in [`Senders`], `young` and `old`. An entry takes about 350 bytes.
+/// The capacity of each of the two maps in [`Senders`], `young` and `old`. An entry takes about 350
+/// bytes.
 const SENDERS_MAX: usize = 1 << 15;
 
 /// Seals and opens the datagrams of one process.
@@ -52,7 +55,8 @@ pub struct Sealer {
     member: MemberId,
     /// The key for outgoing datagrams.
     key: KeyId,
-    /// The cached cipher for outgoing datagrams, with the instance and the key that it was derived from.
+    /// The cached cipher for outgoing datagrams, with the instance and the key that it was derived
+    /// from.
     own_cipher: Option<(Instance, KeyId, Box<Aes256GcmSiv>)>,
     /// The number of the last sealed datagram.
     number: u64,
@@ -72,8 +76,8 @@ pub enum Refused {
     /// The datagram is sealed with a key that this node does not have.
     #[error("it is encrypted with the key {0}, which this node does not have")]
     Key(KeyId),
-    /// Authentication failed: the datagram was altered, uses a different key with the same id, or belongs to another
-    /// cluster.
+    /// Authentication failed: the datagram was altered, uses a different key with the same id, or
+    /// belongs to another cluster.
     #[error("it does not open with the key {0}: damaged, forged, or of another cluster")]
     Altered(KeyId),
     /// The datagram is a duplicate, or older than the replay window.
@@ -83,8 +87,8 @@ pub enum Refused {
 
 /// The state of each authenticated sender, by member id and instance.
 ///
-/// Two generations approximate an LRU cache. Each authenticated datagram puts its sender into `young`. When `young` is
-/// full, it replaces `old`, whose entries are dropped.
+/// Two generations approximate an LRU cache. Each authenticated datagram puts its sender into
+/// `young`. When `young` is full, it replaces `old`, whose entries are dropped.
 #[derive(Debug, Default)]
 struct Senders {
     young: BTreeMap<Sender, SenderState>,
@@ -154,15 +158,16 @@ impl Sealer {
         }
     }
 
-    /// Clears the cached keys, so that a revoked or expired key stops working for known senders too.
+    /// Clears the cached keys, so that a revoked or expired key stops working for known senders
+    /// too.
     fn forget_derived_keys(&mut self) {
         self.own_cipher = None;
         let Senders { young, old } = &mut self.senders;
         young.values_mut().chain(old.values_mut()).for_each(|state| state.derived = None);
     }
 
-    /// Seals a datagram that this process sends as `instance`. `None` if that is impossible: then the
-    /// datagram must not be sent.
+    /// Seals a datagram that this process sends as `instance`. `None` if that is impossible: then
+    /// the datagram must not be sent.
     pub fn seal<'a>(&'a mut self, instance: Instance, datagram: &'a [u8]) -> Option<&'a [u8]> {
         if self.key == KeyId::PLAIN {
             return Some(datagram);
@@ -267,7 +272,8 @@ impl Senders {
         self.young.get(&sender).or_else(|| self.old.get(&sender))
     }
 
-    /// Records that a sender's datagram was authenticated with `key`, and returns the sender's state.
+    /// Records that a sender's datagram was authenticated with `key`, and returns the sender's
+    /// state.
     fn record(
         &mut self,
         sender: Sender,

@@ -40,7 +40,8 @@ impl Key {
     /// The size of a key, in bytes.
     pub const BYTES: usize = 32;
 
-    /// Creates a key from the given bytes. The bytes must come from a cryptographic random number generator.
+    /// Creates a key from the given bytes. The bytes must come from a cryptographic random number
+    /// generator.
     pub fn from_bytes(bytes: [u8; Key::BYTES]) -> Key {
         Key(bytes)
     }

@@ -9,8 +9,8 @@ use sha2::Sha256;
 
 use crate::key::{Key, KeyError};
 
-/// The grace period in which a removed key still decrypts datagrams from known processes. It gives the other members
-/// time to switch keys.
+/// The grace period in which a removed key still decrypts datagrams from known processes. It gives
+/// the other members time to switch keys.
 pub const RETIRED_FOR: Duration = Duration::from_secs(600);
 
 /// The maximum number of keys in a list.
@@ -18,10 +18,11 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 
 /// The contents of a key file. Items are separated by line breaks or commas:
 ///
-/// - A key is written in base64. The node can decrypt with any listed key, and encrypts with the first listed key that
-///   all members have.
+/// - A key is written in base64. The node can decrypt with any listed key, and encrypts with the
+///   first listed key that all members have.
 /// - `plain` makes the node accept unencrypted traffic as well.
-/// - `revoked 3f` ends the grace period of the removed key with the id `3f`. A key that is still listed stays valid.
+/// - `revoked 3f` ends the grace period of the removed key with the id `3f`. A key that is still
+///   listed stays valid.
 /// - `#` starts a comment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyList {
@@ -160,7 +161,8 @@ impl Keyring {
         Keyring { cluster, keys: keys.collect(), listed: list.ids() }
     }
 
-    /// Replaces the key list. A removed key still decrypts datagrams for [`RETIRED_FOR`], unless `list` revokes it.
+    /// Replaces the key list. A removed key still decrypts datagrams for [`RETIRED_FOR`], unless
+    /// `list` revokes it.
     pub fn replace(&mut self, now: Time, list: &KeyList) {
         let old = std::mem::replace(self, Keyring::new(self.cluster, list));
         let retired = old

@@ -1,7 +1,7 @@
 /// Replay protection: the highest datagram numbers that were received from one process.
 ///
-/// A sender uses one counter for all receivers, so each receiver sees large gaps. The usual sliding bitmap would
-/// therefore refuse valid datagrams that arrive late.
+/// A sender uses one counter for all receivers, so each receiver sees large gaps. The usual sliding
+/// bitmap would therefore refuse valid datagrams that arrive late.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplayWindow {
     received: [u64; ReplayWindow::LEN],
@@ -11,7 +11,8 @@ impl ReplayWindow {
     /// A datagram is refused once this many later datagrams from its sender have overtaken it.
     pub(crate) const LEN: usize = 32;
 
-    /// Records a datagram number, which starts at 1. Returns false if it is a duplicate, or too old to tell.
+    /// Records a datagram number, which starts at 1. Returns false if it is a duplicate, or too old
+    /// to tell.
     pub(crate) fn accept(&mut self, number: u64) -> bool {
         let mut oldest = 0;
         let mut fresh = true;

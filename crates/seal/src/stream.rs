@@ -8,12 +8,13 @@
 //!   server   'H' 2 1 count  | its key ids, one byte each    if it cannot open the caller's message
 //! ```
 //! The handshake is `Noise_NNpsk0_25519_AESGCM_SHA256`. Its pre-shared key is
-//! `HKDF-SHA256(key, salt = cluster id, info = "headcount stream 2")`, and its prologue is the caller's preamble. Each
-//! stream has keys of its own. So a key that leaks later does not open recorded streams.
+//! `HKDF-SHA256(key, salt = cluster id, info = "headcount stream 2")`, and its prologue is the
+//! caller's preamble. Each stream has keys of its own. So a key that leaks later does not open
+//! recorded streams.
 //!
-//! The refusal is not authenticated, so anybody can forge it. Its key ids serve only for diagnostics, and never change
-//! the caller's behaviour. After a refusal the caller tries its next key, and never falls back to less protection than
-//! its own key list allows.
+//! The refusal is not authenticated, so anybody can forge it. Its key ids serve only for
+//! diagnostics, and never change the caller's behaviour. After a refusal the caller tries its next
+//! key, and never falls back to less protection than its own key list allows.
 
 use headcount_state::{KeyId, KeyIds};
 use headcount_wire::MAGIC;

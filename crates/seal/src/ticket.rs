@@ -15,7 +15,8 @@ const CHECKSUM_BYTES: usize = 4;
 ///
 /// Keep a ticket secret, because anyone who has it can read the keys.
 ///
-/// A ticket consists of the prefix `hc1_` and a base64url-encoded payload. The payload contains, in order:
+/// A ticket consists of the prefix `hc1_` and a base64url-encoded payload. The payload contains, in
+/// order:
 ///
 /// 1. One line with the cluster's name.
 /// 2. One line with the seeds, separated by spaces.

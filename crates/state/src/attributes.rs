@@ -38,8 +38,8 @@ pub struct AttributesVersion {
     pub life: Life,
     /// The member's counter of attribute changes within the life.
     pub counter: u32,
-    /// [`Attributes::digest`] as the member computed it. So two contents never share a version, even if
-    /// two processes resumed from one snapshot. 0 if unknown.
+    /// [`Attributes::digest`] as the member computed it. So two contents never share a version,
+    /// even if two processes resumed from one snapshot. 0 if unknown.
     pub digest: u32,
 }
 
@@ -50,8 +50,8 @@ impl AttributesVersion {
     }
 }
 
-/// Whether the application on a member is ready for work. This state is independent of the membership status, such as
-/// alive or suspect.
+/// Whether the application on a member is ready for work. This state is independent of the
+/// membership status, such as alive or suspect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Serving {
     /// Not yet ready for work.
@@ -197,8 +197,8 @@ impl Attributes {
         }
     }
 
-    /// A hash of everything but the version, never 0. Attributes that later versions add are not part
-    /// of it, because older ones could not check it.
+    /// A hash of everything but the version, never 0. Attributes that later versions add are not
+    /// part of it, because older ones could not check it.
     pub fn digest(&self) -> u32 {
         let mut text = format!(
             "{}\n{}\n{}\n{}\n{}\n",

@@ -24,10 +24,12 @@ use crate::id::{Instance, MemberId};
 /// Generations start as the Unix time in milliseconds. Without this bound, a wild clock or a forged
 /// claim could raise the generation of a name so far that no honest process supersedes it.
 ///
-/// The bound counts from the highest time that the receiver has used, so correcting the receiver's clock never excludes
-/// an admitted member. A joining node also accepts the generations of a peer whose clock agrees with its own.
+/// The bound counts from the highest time that the receiver has used, so correcting the receiver's
+/// clock never excludes an admitted member. A joining node also accepts the generations of a peer
+/// whose clock agrees with its own.
 ///
-/// A refused process takes a lower generation once its clock is corrected. In no other case does its version fall.
+/// A refused process takes a lower generation once its clock is corrected. In no other case does
+/// its version fall.
 pub const MAX_GENERATION_LEAD: u64 = 1 << 38;
 
 /// 1 December 2026, in Unix milliseconds. A clock that shows an earlier time is wrong.
@@ -36,36 +38,39 @@ pub(crate) const EARLIEST_CLOCK: u64 = 1_796_083_200_000;
 /// 1 January 10000, in Unix milliseconds. No host's clock can be set to a later time.
 pub(crate) const LATEST_CLOCK: u64 = 253_402_300_800_000;
 
-/// Identifies one continuous period of a member's membership. A `Life` consists of the member's generation number and
-/// the random id of its process. A new `Life` begins each time the member restarts or rejoins after a failure.
+/// Identifies one continuous period of a member's membership. A `Life` consists of the member's
+/// generation number and the random id of its process. A new `Life` begins each time the member
+/// restarts or rejoins after a failure.
 ///
 /// Only the member itself increases its generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Life {
-    /// A number that increases with each restart or rejoin. Its initial value is the Unix time at which the process
-    /// started, in milliseconds.
+    /// A number that increases with each restart or rejoin. Its initial value is the Unix time at
+    /// which the process started, in milliseconds.
     pub generation: u64,
     /// The random id of the member's process.
     pub instance: Instance,
 }
 
-/// The membership status of a member. The variants are ordered from lowest to highest precedence. The precedence is
-/// used to merge conflicting updates about a member.
+/// The membership status of a member. The variants are ordered from lowest to highest precedence.
+/// The precedence is used to merge conflicting updates about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
     /// The member is running, and is not suspected.
     Alive,
     /// The member did not answer probes. It can still refute the suspicion.
     Suspect,
-    /// The member was declared dead. It may rejoin, even without a restart. Rejoining raises its generation number.
+    /// The member was declared dead. It may rejoin, even without a restart. Rejoining raises its
+    /// generation number.
     Failed,
-    /// The member is no longer in the cluster, and the reason for its removal has not been kept. The member can rejoin
-    /// only with a higher generation number, for example after a restart.
+    /// The member is no longer in the cluster, and the reason for its removal has not been kept.
+    /// The member can rejoin only with a higher generation number, for example after a restart.
     Closed,
-    /// The member left gracefully. It can rejoin only with a higher generation number, for example after a restart.
+    /// The member left gracefully. It can rejoin only with a higher generation number, for example
+    /// after a restart.
     Left,
-    /// An operator evicted the member. After the eviction expires, the member can rejoin with a higher generation
-    /// number, for example after a restart.
+    /// An operator evicted the member. After the eviction expires, the member can rejoin with a
+    /// higher generation number, for example after a restart.
     Evicted,
 }
 
@@ -85,8 +90,8 @@ impl Status {
         self <= Status::Suspect
     }
 
-    /// Whether the status is `Left`, `Evicted` or `Closed` (removed for a reason that is no longer known). A member
-    /// cannot refute these statuses by raising its incarnation number.
+    /// Whether the status is `Left`, `Evicted` or `Closed` (removed for a reason that is no longer
+    /// known). A member cannot refute these statuses by raising its incarnation number.
     pub fn is_terminal(self) -> bool {
         self >= Status::Closed
     }

@@ -10,7 +10,8 @@ use crate::id::MemberId;
 pub enum Reason {
     /// The member did not answer any probe.
     Silent,
-    /// The member's host refused a TCP connection: the host is up, but no process listens on the member's port.
+    /// The member's host refused a TCP connection: the host is up, but no process listens on the
+    /// member's port.
     Refused,
     /// The link to the member loses too many packets.
     Link,
@@ -38,8 +39,8 @@ impl fmt::Display for Reason {
 
 /// The members that confirmed a suspicion or failure, stored as the first 32 bits of their ids.
 ///
-/// Holds at most [`Witnesses::MAX`] entries, without duplicates, in insertion order. Members whose ids share the first
-/// 32 bits count as one witness.
+/// Holds at most [`Witnesses::MAX`] entries, without duplicates, in insertion order. Members whose
+/// ids share the first 32 bits count as one witness.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Witnesses {
     /// Zeros from `len` on, so that the derived `Eq` and `Hash` are right.
@@ -48,17 +49,18 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// The maximum number of witnesses stored. A witness is a member that confirmed a suspicion or failure. Witnesses
-    /// beyond the maximum are dropped.
+    /// The maximum number of witnesses stored. A witness is a member that confirmed a suspicion or
+    /// failure. Witnesses beyond the maximum are dropped.
     pub const MAX: usize = 4;
 
-    /// Creates a set of witnesses from member ids. A witness is a member that confirmed a suspicion or failure.
+    /// Creates a set of witnesses from member ids. A witness is a member that confirmed a suspicion
+    /// or failure.
     pub fn of(ids: impl IntoIterator<Item = MemberId>) -> Witnesses {
         Witnesses::from_prefixes(ids.into_iter().map(prefix))
     }
 
-    /// Creates a set of witnesses from id prefixes. A witness is a member that confirmed a suspicion or failure. Each
-    /// prefix is the first 32 bits of a member id.
+    /// Creates a set of witnesses from id prefixes. A witness is a member that confirmed a
+    /// suspicion or failure. Each prefix is the first 32 bits of a member id.
     pub fn from_prefixes(prefixes: impl IntoIterator<Item = u32>) -> Witnesses {
         let mut witnesses = Witnesses::default();
         for prefix in prefixes {
@@ -67,19 +69,20 @@ impl Witnesses {
         witnesses
     }
 
-    /// The first 32 bits of each witness's member id, in insertion order. A witness is a member that confirmed a
-    /// suspicion or failure.
+    /// The first 32 bits of each witness's member id, in insertion order. A witness is a member
+    /// that confirmed a suspicion or failure.
     pub fn prefixes(&self) -> &[u32] {
         &self.prefixes[..self.len()]
     }
 
-    /// Whether the given member is one of the witnesses that confirmed the suspicion or failure. Only the first 32 bits
-    /// of the id are compared.
+    /// Whether the given member is one of the witnesses that confirmed the suspicion or failure.
+    /// Only the first 32 bits of the id are compared.
     pub fn contains(&self, id: MemberId) -> bool {
         self.prefixes().contains(&prefix(id))
     }
 
-    /// The number of witnesses, 0 to [`Witnesses::MAX`]. A witness is a member that confirmed a suspicion or failure.
+    /// The number of witnesses, 0 to [`Witnesses::MAX`]. A witness is a member that confirmed a
+    /// suspicion or failure.
     pub fn len(&self) -> usize {
         self.len.into()
     }
@@ -105,15 +108,15 @@ fn prefix(id: MemberId) -> u32 {
 
 /// The evidence on which a member was suspected or declared failed.
 ///
-/// The evidence travels in gossip updates, but does not affect which update takes precedence. If two updates about a
-/// member have the same version, a node keeps the evidence that arrived first.
+/// The evidence travels in gossip updates, but does not affect which update takes precedence. If
+/// two updates about a member have the same version, a node keeps the evidence that arrived first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Evidence {
     /// Why the member was suspected or declared failed.
     pub reason: Reason,
-    /// How long the member had been silent when it was suspected or declared failed. The time starts at the member's
-    /// last ack to any witness. A witness is a peer that confirmed the silence. Stored in whole milliseconds, up to
-    /// 2^32 - 1 ms.
+    /// How long the member had been silent when it was suspected or declared failed. The time
+    /// starts at the member's last ack to any witness. A witness is a peer that confirmed the
+    /// silence. Stored in whole milliseconds, up to 2^32 - 1 ms.
     pub last_ack_age: Duration,
     /// The members that confirmed the suspicion or failure.
     pub witnesses: Witnesses,

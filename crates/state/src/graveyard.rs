@@ -7,7 +7,8 @@ use crate::time::Time;
 use crate::update::Update;
 
 impl Table {
-    /// Keeps a dead claim about an unknown member only to refuse late live claims: no record, no event, no gossip.
+    /// Keeps a dead claim about an unknown member only to refuse late live claims: no record, no
+    /// event, no gossip.
     pub(crate) fn cache_unknown_tombstone(&mut self, now: Time, update: &Update) -> Outcome {
         #[cfg(feature = "planted-bugs")]
         if !self.rules.strangers_sink {

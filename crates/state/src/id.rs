@@ -24,7 +24,8 @@ pub enum NameError {
     /// The member name is longer than 255 bytes. The value is the name's length in bytes.
     #[error("the member name has {0} bytes; at most 255 are allowed")]
     TooLong(usize),
-    /// The member name contains a control character. The value is the byte offset of that character.
+    /// The member name contains a control character. The value is the byte offset of that
+    /// character.
     #[error("the member name has a control character at byte {0}; use printable text")]
     Control(usize),
 }
@@ -100,10 +101,11 @@ impl fmt::Display for Name {
     }
 }
 
-/// A member's id: the 64-bit hash (XXH3) of its name. A name has the same id on every node and in every release.
+/// A member's id: the 64-bit hash (XXH3) of its name. A name has the same id on every node and in
+/// every release.
 ///
-/// Among 100,000 names, the probability of any collision is 3e-10. A node refuses a member whose id already belongs to
-/// another name, and counts the refusal.
+/// Among 100,000 names, the probability of any collision is 3e-10. A node refuses a member whose id
+/// already belongs to another name, and counts the refusal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId(NonZeroU64);
 
@@ -141,13 +143,14 @@ impl fmt::Display for MemberId {
 
 /// A random, non-zero 64-bit id that identifies one start of a process.
 ///
-/// The id distinguishes two processes even if they have the same member name and the same generation (a number that
-/// increases with each restart or rejoin).
+/// The id distinguishes two processes even if they have the same member name and the same
+/// generation (a number that increases with each restart or rejoin).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instance(NonZeroU64);
 
 impl Instance {
-    /// The smallest valid instance id. An instance id is a random number that identifies one start of a process.
+    /// The smallest valid instance id. An instance id is a random number that identifies one start
+    /// of a process.
     pub const MIN: Instance = Instance(NonZeroU64::MIN);
 
     /// Converts a number into an id. Returns `None` for zero, which is not a valid id.

@@ -11,8 +11,8 @@
 //!
 //! Ids are hashes already, so hashing them takes only a multiplication. A slot stores a position in
 //! as many bits as the number of slots has. The other bits are a tag, so a search reads almost no
-//! list entry but the right one. `hashbrown::HashTable` finds an id in fewer instructions, but takes
-//! five bytes a slot instead of four.
+//! list entry but the right one. `hashbrown::HashTable` finds an id in fewer instructions, but
+//! takes five bytes a slot instead of four.
 
 use crate::id::MemberId;
 

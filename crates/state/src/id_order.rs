@@ -11,8 +11,8 @@
 //! the end of the ids continues in the overflow.
 //!
 //! A slot stores a position in as many bits as the number of slots has. The other bits are a tag,
-//! so a search reads almost no list entry but the right one. At 10,000 members a `BTreeMap` takes over
-//! three times the memory, and over three times the instructions to find an id.
+//! so a search reads almost no list entry but the right one. At 10,000 members a `BTreeMap` takes
+//! over three times the memory, and over three times the instructions to find an id.
 
 use crate::id::MemberId;
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A one-byte id of an encryption key, taken from the key's hash. The id of a real key is never 0, and is safe to
-/// publish.
+/// A one-byte id of an encryption key, taken from the key's hash. The id of a real key is never 0,
+/// and is safe to publish.
 ///
 /// [`KeyId::PLAIN`] (0) is a placeholder id that marks unencrypted traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -33,8 +33,8 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// The ids of the encryption keys that a member accepts. The member's preferred key comes first. Holds up to
-/// [`KeyIds::MAX`] ids. A member without encryption has only [`KeyId::PLAIN`].
+/// The ids of the encryption keys that a member accepts. The member's preferred key comes first.
+/// Holds up to [`KeyIds::MAX`] ids. A member without encryption has only [`KeyId::PLAIN`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct KeyIds {
     ids: [KeyId; KeyIds::MAX],
@@ -45,11 +45,12 @@ impl KeyIds {
     /// The maximum number of ids, including [`KeyId::PLAIN`].
     pub const MAX: usize = 7;
 
-    /// A list that contains only [`KeyId::PLAIN`]. A member has this list if it does not use encryption.
+    /// A list that contains only [`KeyId::PLAIN`]. A member has this list if it does not use
+    /// encryption.
     pub const PLAIN: KeyIds = KeyIds { ids: [KeyId::PLAIN; KeyIds::MAX], len: 1 };
 
-    /// Creates a list from the given ids. Drops duplicates, and keeps at most [`KeyIds::MAX`] ids. If no ids are given,
-    /// returns [`KeyIds::PLAIN`], which means no encryption.
+    /// Creates a list from the given ids. Drops duplicates, and keeps at most [`KeyIds::MAX`] ids.
+    /// If no ids are given, returns [`KeyIds::PLAIN`], which means no encryption.
     pub fn new(ids: impl IntoIterator<Item = KeyId>) -> KeyIds {
         let mut all = KeyIds { len: 0, ..KeyIds::PLAIN };
         for id in ids {
@@ -76,8 +77,8 @@ impl KeyIds {
         self.as_slice().contains(&id)
     }
 
-    /// Finds the key ids that are in `self` and in every list in `others`. Returns the first such id, in the order of
-    /// `self`. Returns `None` if no id is in all the lists.
+    /// Finds the key ids that are in `self` and in every list in `others`. Returns the first such
+    /// id, in the order of `self`. Returns `None` if no id is in all the lists.
     pub fn first_common(&self, others: impl IntoIterator<Item = KeyIds>) -> Option<KeyId> {
         let mut common = [true; KeyIds::MAX];
         for other in others {

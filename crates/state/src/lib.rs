@@ -1,8 +1,9 @@
 //! Headcount's member table.
 //!
-//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs) builds a small gossip
-//! cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
-//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use [`headcount`](https://docs.rs/headcount).
+//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs)
+//! builds a small gossip cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
+//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use
+//! [`headcount`](https://docs.rs/headcount).
 //!
 //! A table maps member ids to records. A record is a product of two lattices: the claim (alive,
 //! suspect, failed, ...) and the attributes (address, tags, ...). Merging two tables computes their
@@ -11,9 +12,10 @@
 //! This crate has no I/O, no clock and no randomness: `now` is always an argument.
 //!
 //! # Version vectors
-//! Each record has a version, which grows when the member restarts, changes its attributes, or is suspected, failed
-//! or alive again. A table's [`VersionVector`] lists these versions by member. Comparing two vectors shows whether one
-//! table is behind the other, or each has updates that the other lacks. [`Table::merge`] adopts only newer versions:
+//! Each record has a version, which grows when the member restarts, changes its attributes, or is
+//! suspected, failed or alive again. A table's [`VersionVector`] lists these versions by member.
+//! Comparing two vectors shows whether one table is behind the other, or each has updates that the
+//! other lacks. [`Table::merge`] adopts only newer versions:
 //!
 //! ```
 //! # use headcount_state::*;

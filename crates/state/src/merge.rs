@@ -10,31 +10,35 @@
 //! ```
 //! Attributes join by their own version, independently of the claim.
 //!
-//! Two rules connect the two parts: a live record never shows the attributes of another process, and a table accepts the
-//! attributes of a life only if it has a claim about that life.
+//! Two rules connect the two parts: a live record never shows the attributes of another process,
+//! and a table accepts the attributes of a life only if it has a claim about that life.
 //!
 //! # Why these rules
-//! - **An outdated claim is answered with the newer one**, if it is live or the newer one is dead. This is how a live
-//!   member learns that others have forgotten it. Each answer is larger than the claim that it answers, so an exchange of
-//!   answers ends once the versions stop changing.
-//! - **The death of an unknown member creates no record.** Otherwise nodes that never knew the member would announce its
-//!   death. The claim goes into the *graveyard*, a local cache of expired tombstones.
-//! - **Verification keeps the sides of a healed partition from removing each other's members.** The engine asks for it if
-//!   a failure of a live member is older than five periods, closes a generation, or is older than the member's last
-//!   answer. The failure detector adds more cases. The member is shown as suspect, and is sent the claim. The claim is
-//!   held outside the table for up to three periods, so that gossip cannot spread it ahead of its refutation.
+//! - **An outdated claim is answered with the newer one**, if it is live or the newer one is dead.
+//!   This is how a live member learns that others have forgotten it. Each answer is larger than the
+//!   claim that it answers, so an exchange of answers ends once the versions stop changing.
+//! - **The death of an unknown member creates no record.** Otherwise nodes that never knew the
+//!   member would announce its death. The claim goes into the *graveyard*, a local cache of expired
+//!   tombstones.
+//! - **Verification keeps the sides of a healed partition from removing each other's members.** The
+//!   engine asks for it if a failure of a live member is older than five periods, closes a
+//!   generation, or is older than the member's last answer. The failure detector adds more cases.
+//!   The member is shown as suspect, and is sent the claim. The claim is held outside the table for
+//!   up to three periods, so that gossip cannot spread it ahead of its refutation.
 //!
 //! # Forgetting dead members
-//! - **A tombstone** is the record of a dead member. It is kept for `tombstone_ttl` from the time of the claim, and for at
-//!   least half of that from its arrival. The claim then moves to the graveyard.
-//! - **Forgetting a member closes its generation.** A delayed `alive(5, incarnation 1)` would override
-//!   `failed(5, incarnation 0)`, so the graveyard stores `closed(5)` instead. If the member turns out to be alive, it takes
-//!   generation 6.
-//! - **The graveyard** is neither gossiped nor hashed. A joining node receives the latest 256 entries, so that a rolling
-//!   restart does not make the cluster forget its dead members.
-//! - **A node is stale** if it has been alone for longer than graveyard entries are kept. The members in its table may have
-//!   been dead for a long time. It drops their records, keeps their addresses, takes a new generation, and joins again.
-//!   Only a lone node becomes stale, so a group of nodes that returns this late can bring back a dead member's record.
+//! - **A tombstone** is the record of a dead member. It is kept for `tombstone_ttl` from the time
+//!   of the claim, and for at least half of that from its arrival. The claim then moves to the
+//!   graveyard.
+//! - **Forgetting a member closes its generation.** A delayed `alive(5, incarnation 1)` would
+//!   override `failed(5, incarnation 0)`, so the graveyard stores `closed(5)` instead. If the
+//!   member turns out to be alive, it takes generation 6.
+//! - **The graveyard** is neither gossiped nor hashed. A joining node receives the latest 256
+//!   entries, so that a rolling restart does not make the cluster forget its dead members.
+//! - **A node is stale** if it has been alone for longer than graveyard entries are kept. The
+//!   members in its table may have been dead for a long time. It drops their records, keeps their
+//!   addresses, takes a new generation, and joins again. Only a lone node becomes stale, so a group
+//!   of nodes that returns this late can bring back a dead member's record.
 
 use std::sync::Arc;
 
@@ -170,7 +174,8 @@ impl Table {
             merged.attributes_changed = newer.is_some();
             merged.outcome = self.merge_claim(now, update, latest, trust);
             // A changed claim has brought its attributes along. To write the old claim with them
-            // first would put a member that returns on the roster, and drop another from a full one.
+            // first would put a member that returns on the roster, and drop another from a full
+            // one.
             if !matches!(merged.outcome, Outcome::Changed(_))
                 && let Some((record, newer)) = self.get(update.claim.id).zip(newer)
             {

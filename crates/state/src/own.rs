@@ -18,27 +18,32 @@
 //! ```
 //!
 //! # Why these reactions
-//! - A failure is refuted with a new generation, not a new incarnation, because a node that forgets the failed member
-//!   closes all incarnations of its generation.
-//! - The owner overrides a larger life of its name, because it may have restarted with a clock that is behind. It skips a
-//!   generation after a dead process, which may still run and refute its failure.
-//! - Two clones of one virtual machine have the same instance id, and would override each other forever. But only a
-//!   process itself raises its generation. A process that sees a generation of its own instance that it did not create
-//!   therefore knows that it has a clone, and generates a new instance id.
-//! - After leaving, the owner ignores larger claims. Otherwise `left` and the larger claim would answer each other forever.
-//! - An evicted owner still merges other lives of its name, so that its table agrees with the other tables.
+//! - A failure is refuted with a new generation, not a new incarnation, because a node that forgets
+//!   the failed member closes all incarnations of its generation.
+//! - The owner overrides a larger life of its name, because it may have restarted with a clock that
+//!   is behind. It skips a generation after a dead process, which may still run and refute its
+//!   failure.
+//! - Two clones of one virtual machine have the same instance id, and would override each other
+//!   forever. But only a process itself raises its generation. A process that sees a generation of
+//!   its own instance that it did not create therefore knows that it has a clone, and generates a
+//!   new instance id.
+//! - After leaving, the owner ignores larger claims. Otherwise `left` and the larger claim would
+//!   answer each other forever.
+//! - An evicted owner still merges other lives of its name, so that its table agrees with the other
+//!   tables.
 //!
 //! # Name conflicts
-//! Two live processes of one name are a *name conflict*. If neither gave way, both would take larger generations for
-//! ever. `docs/merge-rule.md` has the rules that choose the winner. These are the details:
+//! Two live processes of one name are a *name conflict*. If neither gave way, both would take
+//! larger generations for ever. `docs/merge-rule.md` has the rules that choose the winner. These
+//! are the details:
 //!
-//! - A process counts as out of contact for 30 periods after it has heard nobody for three periods, as in a stall, or has
-//!   missed half of the members.
-//! - The field `over` of a claim names the other instance that its owner knew of. A dead process cannot know of its
-//!   successor, so it never wins by its larger instance id.
+//! - A process counts as out of contact for 30 periods after it has heard nobody for three periods,
+//!   as in a stall, or has missed half of the members.
+//! - The field `over` of a claim names the other instance that its owner knew of. A dead process
+//!   cannot know of its successor, so it never wins by its larger instance id.
 //! - A displaced process takes the name if its side of a partition declares the winner failed.
-//! - A displaced process that hears neither the winner nor any member becomes a cluster of one, so that the name cannot
-//!   disappear. It keeps its old version, and joins again like a new process.
+//! - A displaced process that hears neither the winner nor any member becomes a cluster of one, so
+//!   that the name cannot disappear. It keeps its old version, and joins again like a new process.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -78,16 +83,17 @@ pub enum Standing {
     Member,
     /// This node has left gracefully.
     Left,
-    /// This node is not a member because it lost a name conflict to another running process with the same name.
+    /// This node is not a member because it lost a name conflict to another running process with
+    /// the same name.
     Displaced {
-        /// The instance id of the process that won the name conflict. An instance id is a random id that identifies one
-        /// start of a process.
+        /// The instance id of the process that won the name conflict. An instance id is a random id
+        /// that identifies one start of a process.
         by: Instance,
     },
     /// An operator evicted this node. The node cannot rejoin until the eviction expires.
     Evicted,
-    /// This node is waiting before it rejoins the cluster. Either the node was declared failed repeatedly, or its
-    /// network links lose too many packets.
+    /// This node is waiting before it rejoins the cluster. Either the node was declared failed
+    /// repeatedly, or its network links lose too many packets.
     BackingOff,
 }
 
@@ -141,8 +147,8 @@ impl Table {
         self.own.standing == Standing::Member
     }
 
-    /// The owner has been out of contact, so another process may have replaced it. Until this time, the owner yields
-    /// its name to a live process with a larger life.
+    /// The owner has been out of contact, so another process may have replaced it. Until this time,
+    /// the owner yields its name to a live process with a larger life.
     #[doc(hidden)]
     pub fn expect_successor(&mut self, until: Time) {
         self.own.yields_until = until;
@@ -223,8 +229,9 @@ impl Table {
         Some(OwnChange::NewGeneration)
     }
 
-    /// Takes the generation with which a process would start at this Unix time, if the owner's is too far ahead of it to
-    /// be admitted. A peer that has admitted the old generation answers with it, and the owner supersedes that.
+    /// Takes the generation with which a process would start at this Unix time, if the owner's is
+    /// too far ahead of it to be admitted. A peer that has admitted the old generation answers with
+    /// it, and the owner supersedes that.
     #[doc(hidden)]
     pub fn lower_generation(&mut self, now: Time, unix_ms: u64) -> Option<OwnChange> {
         let generation = unix_ms.max(EARLIEST_CLOCK);
@@ -243,7 +250,8 @@ impl Table {
             return Outcome::Known;
         };
 
-        // Only the owner changes its attributes. Newer ones are forged or damaged, and would hide them.
+        // Only the owner changes its attributes. Newer ones are forged or damaged, and would hide
+        // them.
         let newest = update.attributes.as_ref().map(|attributes| attributes.version);
         let hidden = newest.is_some_and(|newest| {
             newest.life == mine.life() && newest > self.own.attributes.version
@@ -312,8 +320,8 @@ impl Table {
         Outcome::Own(OwnChange::NewGeneration)
     }
 
-    /// Whether the owner leaves its name to another live process with a larger life. The process with the largest life
-    /// never yields, so a name conflict always has a winner.
+    /// Whether the owner leaves its name to another live process with a larger life. The process
+    /// with the largest life never yields, so a name conflict always has a winner.
     fn yields_to(&self, now: Time, update: &Update) -> bool {
         let rival = update.claim;
         let own = self.own.life.instance;
@@ -325,16 +333,16 @@ impl Table {
         has_lost_tie_break || is_successor
     }
 
-    /// Takes the name from a process that seems dead. One generation is skipped, because that process may still run
-    /// and refute its failure.
+    /// Takes the name from a process that seems dead. One generation is skipped, because that
+    /// process may still run and refute its failure.
     fn succeed(&mut self, now: Time, predecessor: Claim) {
         let Life { generation, instance } = predecessor.life();
         self.own.life.generation = self.own.life.generation.max(generation.saturating_add(1));
         self.take_new_generation(now, None, Some(instance));
     }
 
-    /// The next instance of this process, after another one published `life` with the present instance.
-    /// Only one of the two hears of a larger life, so they do not take the same.
+    /// The next instance of this process, after another one published `life` with the present
+    /// instance. Only one of the two hears of a larger life, so they do not take the same.
     fn next_instance(&self, life: Life) -> Instance {
         let seed = life.instance.as_u64() ^ life.generation;
         let digest = self.own.attributes.digest();
@@ -410,8 +418,8 @@ impl Table {
         if self.get(id)?.is_live() { None } else { self.take_name(now) }
     }
 
-    /// Leaves the name to a live process that had it before this newcomer. `None` if the update is not
-    /// about one: it knows of this process, has its address, or is this process.
+    /// Leaves the name to a live process that had it before this newcomer. `None` if the update is
+    /// not about one: it knows of this process, has its address, or is this process.
     pub fn stand_aside(&mut self, now: Time, update: &Update) -> Option<OwnChange> {
         let rival = self.live_rival(update)?;
         let mine = self.get(self.own.id)?.claim;
@@ -427,8 +435,8 @@ impl Table {
         }
     }
 
-    /// Claims the name over the live process that the update is about. So others see that this process knows
-    /// of that one. `None` if the update is not about one.
+    /// Claims the name over the live process that the update is about. So others see that this
+    /// process knows of that one. `None` if the update is not about one.
     pub fn supersede(&mut self, now: Time, update: &Update) -> Option<OwnChange> {
         let rival = self.live_rival(update)?;
         self.take_new_generation(now, Some(rival), Some(rival.life().instance));
@@ -451,8 +459,9 @@ impl Table {
         Some(OwnChange::Returned)
     }
 
-    /// Renews the owner's claim after the table has dropped its stale records. A displaced owner becomes a member
-    /// again, but does not raise its version, because the winner may still be alive.
+    /// Renews the owner's claim after the table has dropped its stale records. A displaced owner
+    /// becomes a member again, but does not raise its version, because the winner may still be
+    /// alive.
     pub(crate) fn start_over(&mut self, now: Time) {
         if self.own.is_displaced() {
             self.own.standing = Standing::Member;

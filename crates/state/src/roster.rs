@@ -20,8 +20,8 @@ impl Roster {
         self.silent.len() + self.refused.len()
     }
 
-    /// A further claim about the same loss does not make the loss newer. A full roster drops its oldest refused address
-    /// first, so that crashes do not displace the other side of a partition.
+    /// A further claim about the same loss does not make the loss newer. A full roster drops its
+    /// oldest refused address first, so that crashes do not displace the other side of a partition.
     pub(crate) fn add(&mut self, id: MemberId, address: SocketAddr, expiry: Time, capacity: usize) {
         if self.silent.get(id).or(self.refused.get(id)) == Some(&address) {
             return;

@@ -102,8 +102,8 @@ impl Table {
 
     /// Which table has the older version of the member with this key. O(log n).
     ///
-    /// `difference` comes from a [`Decoder`](headcount_reconcile::Decoder): its mark is the peer's mark minus the
-    /// mark in this table.
+    /// `difference` comes from a [`Decoder`](headcount_reconcile::Decoder): its mark is the peer's
+    /// mark minus the mark in this table.
     pub fn older_at(&self, difference: SketchElement) -> OlderAt {
         let mut records = self.records_with_key(difference.key);
         let Some(record) = records.next() else { return OlderAt::Here };

@@ -1,8 +1,9 @@
 //! Sorts and collections that take little machine code. For Headcount's own crates.
 //!
-//! The standard library compiles 5 to 20 KiB of sorting code for each comparison, and for each type that is collected
-//! into a `BTreeMap` or `BTreeSet`. That enlarges every program that embeds a node. These functions share one sort,
-//! which allocates and is somewhat slower. Use them where the input is small, or where the code runs rarely.
+//! The standard library compiles 5 to 20 KiB of sorting code for each comparison, and for each type
+//! that is collected into a `BTreeMap` or `BTreeSet`. That enlarges every program that embeds a
+//! node. These functions share one sort, which allocates and is somewhat slower. Use them where the
+//! input is small, or where the code runs rarely.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,8 @@ pub fn sort_by_key<T, K: Ord>(items: &mut [T], key: impl Fn(&T) -> K) {
     sort_by(items, |one, other| key(one).cmp(&key(other)));
 }
 
-/// The distinct items in ascending order. Unlike a `BTreeSet`, this needs no tree code for the type.
+/// The distinct items in ascending order. Unlike a `BTreeSet`, this needs no tree code for the
+/// type.
 pub fn sorted_distinct<T: Ord>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut items = Vec::from_iter(items);
     sort(&mut items);

@@ -28,18 +28,20 @@ use crate::version_vector::VersionVector;
 /// Size limits and retention times of the member table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum number of member records, live and dead together. A full table refuses new members. Default 262,144.
+    /// The maximum number of member records, live and dead together. A full table refuses new
+    /// members. Default 262,144.
     pub records: usize,
     /// How long the record of a dead member (its tombstone) is kept and gossiped. Default 5
     /// minutes.
     pub tombstone_ttl: Duration,
-    /// After a member's tombstone expires, the node keeps a small record of the member in order to reject stale
-    /// updates. This is the maximum number of these records. Default 65,536.
+    /// After a member's tombstone expires, the node keeps a small record of the member in order to
+    /// reject stale updates. This is the maximum number of these records. Default 65,536.
     pub graves: usize,
-    /// After a removed member's tombstone expires, the node keeps a smaller record in order to reject stale updates.
-    /// This setting is how long the record is kept. Default 24 hours.
+    /// After a removed member's tombstone expires, the node keeps a smaller record in order to
+    /// reject stale updates. This setting is how long the record is kept. Default 24 hours.
     pub grave_ttl: Duration,
-    /// The maximum number of failed members that a node keeps trying to reconnect to. Default 1,024.
+    /// The maximum number of failed members that a node keeps trying to reconnect to. Default
+    /// 1,024.
     pub roster: usize,
     /// How long a node keeps trying to reconnect to a failed member. Default 24 hours.
     pub roster_ttl: Duration,
@@ -103,7 +105,8 @@ pub struct Table {
     live: usize,
     /// The Unix time in milliseconds at [`Time::ZERO`]. It wraps around if that is before 1970.
     unix_origin: u64,
-    /// The same for the bound of generations. It never falls, so the bound excludes nothing that was admitted.
+    /// The same for the bound of generations. It never falls, so the bound excludes nothing that
+    /// was admitted.
     bound_origin: u64,
     pub(crate) limits: Limits,
     pub(crate) rules: Rules,
@@ -140,14 +143,14 @@ impl Table {
         table
     }
 
-    /// The largest generation that this table accepts now: 8.7 years ahead of the latest time that the owner's clock
-    /// has shown. The clock starts at the owner's first generation.
+    /// The largest generation that this table accepts now: 8.7 years ahead of the latest time that
+    /// the owner's clock has shown. The clock starts at the owner's first generation.
     pub fn max_generation(&self, now: Time) -> u64 {
         self.bound_origin.saturating_add(now.as_millis()).saturating_add(MAX_GENERATION_LEAD)
     }
 
-    /// Raises [`Table::max_generation`] as if the owner's clock had shown this Unix time. Times after the year 10,000
-    /// are ignored, so that every admitted generation can be superseded.
+    /// Raises [`Table::max_generation`] as if the owner's clock had shown this Unix time. Times
+    /// after the year 10,000 are ignored, so that every admitted generation can be superseded.
     #[doc(hidden)]
     pub fn admit_time(&mut self, now: Time, unix_ms: u64) {
         if unix_ms < LATEST_CLOCK {
@@ -171,8 +174,8 @@ impl Table {
         self.rows.get(id)
     }
 
-    /// The members whose records were written or dropped since the last call, possibly with repetitions. The first call
-    /// starts the log, which then grows until the next call.
+    /// The members whose records were written or dropped since the last call, possibly with
+    /// repetitions. The first call starts the log, which then grows until the next call.
     #[doc(hidden)]
     pub fn take_changed(&mut self) -> Vec<MemberId> {
         self.changed.replace(Vec::new()).unwrap_or_default()
@@ -246,7 +249,8 @@ impl Table {
         self.graveyard.latest_first()
     }
 
-    /// The lives that ended lately, the latest first: of members that left, and of all that were forgotten.
+    /// The lives that ended lately, the latest first: of members that left, and of all that were
+    /// forgotten.
     pub fn ended_lives(&self) -> impl Iterator<Item = (MemberId, Life)> {
         let left = self.newest_tombstones().filter_map(|id| self.get(id));
         let left = left.map(|record| record.claim).filter(|claim| claim.status() >= Status::Left);
@@ -344,7 +348,8 @@ impl Table {
         self.roster.near(random).map(|(id, address)| (id, *address))
     }
 
-    /// The members in the roster that may be behind a partition, each with the time of its loss. The latest comes first.
+    /// The members in the roster that may be behind a partition, each with the time of its loss.
+    /// The latest comes first.
     #[doc(hidden)]
     pub fn silent_losses(&self) -> impl Iterator<Item = (MemberId, Time)> {
         self.losses(&self.roster.silent)
@@ -363,7 +368,8 @@ impl Table {
         part.latest_first().filter_map(|id| Some((id, part.due_at(id)? - self.limits.roster_ttl)))
     }
 
-    /// No lost member runs at this address, except for the member that has `answered`. Returns whether that is news.
+    /// No lost member runs at this address, except for the member that has `answered`. Returns
+    /// whether that is news.
     #[doc(hidden)]
     pub fn mark_refused(&mut self, address: SocketAddr, answered: Option<MemberId>) -> bool {
         let gone =
@@ -416,8 +422,8 @@ impl Table {
         due.into_iter().flatten().min()
     }
 
-    /// Drops all other live records and takes a new generation, or returns with the old one if the owner is displaced.
-    /// Returns the dropped members. Their addresses go to the roster.
+    /// Drops all other live records and takes a new generation, or returns with the old one if the
+    /// owner is displaced. Returns the dropped members. Their addresses go to the roster.
     ///
     /// For a node whose records may be about members that died long ago: it was isolated for longer
     /// than graveyards remember, or it was displaced and hears nobody any more.

@@ -4,11 +4,13 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
-/// A timestamp on a node's monotonic clock, in microseconds since the clock's zero point (`Time::ZERO`).
+/// A timestamp on a node's monotonic clock, in microseconds since the clock's zero point
+/// (`Time::ZERO`).
 ///
-/// Protocol code never reads a clock: `now` is always an argument. On a real node, the zero point is ten years before
-/// the node started, so that earlier events can have timestamps too. In the simulator, the zero point is the start of
-/// the scenario. The range is 584,000 years. Arithmetic saturates.
+/// Protocol code never reads a clock: `now` is always an argument. On a real node, the zero point
+/// is ten years before the node started, so that earlier events can have timestamps too. In the
+/// simulator, the zero point is the start of the scenario. The range is 584,000 years. Arithmetic
+/// saturates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(u64);
 
@@ -18,12 +20,14 @@ impl Time {
     /// The largest possible time. Use it to mean "no deadline".
     pub const MAX: Time = Time(u64::MAX);
 
-    /// Creates a timestamp from a number of microseconds since the monotonic clock's zero point (`Time::ZERO`).
+    /// Creates a timestamp from a number of microseconds since the monotonic clock's zero point
+    /// (`Time::ZERO`).
     pub const fn from_micros(micros: u64) -> Time {
         Time(micros)
     }
 
-    /// Creates a timestamp from a number of milliseconds since the monotonic clock's zero point (`Time::ZERO`).
+    /// Creates a timestamp from a number of milliseconds since the monotonic clock's zero point
+    /// (`Time::ZERO`).
     pub const fn from_millis(millis: u64) -> Time {
         Time(millis.saturating_mul(1_000))
     }
@@ -43,7 +47,8 @@ impl Time {
         self.0 as f64 / 1e6
     }
 
-    /// The time elapsed from the given timestamp to `self`. Zero if the given timestamp is after `self`.
+    /// The time elapsed from the given timestamp to `self`. Zero if the given timestamp is after
+    /// `self`.
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }

@@ -1,5 +1,6 @@
-//! How the time for writes and deletions grows with the number of keys. A peer and its readers follow every change.
-//! The times depend on the CPU's caches, so this asserts nothing. The test `cost` bounds the work by counting it.
+//! How the time for writes and deletions grows with the number of keys. A peer and its readers
+//! follow every change. The times depend on the CPU's caches, so this asserts nothing. The test
+//! `cost` bounds the work by counting it.
 //!
 //! ```text
 //! cargo bench -p headcount-store --bench scaling

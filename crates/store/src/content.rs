@@ -22,7 +22,8 @@ const ENTRY_BYTES: usize = 32;
 /// The memory per entry that the limits do not count: tree nodes and allocator overhead.
 const INDEX_BYTES: usize = 280;
 
-/// A copy of a value. The original may be a small part of a large buffer, which it would keep in memory.
+/// A copy of a value. The original may be a small part of a large buffer, which it would keep in
+/// memory.
 pub(crate) fn detached(value: Bytes) -> Bytes {
     Bytes::copy_from_slice(&value)
 }
@@ -71,7 +72,8 @@ pub(crate) struct Content {
     checksum: u64,
 }
 
-/// The last change of each key. The tree is persistent: a clone shares it, and a write copies only one path.
+/// The last change of each key. The tree is persistent: a clone shares it, and a write copies only
+/// one path.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Index(RedBlackTreeMapSync<Key, LastChange>);
 
@@ -192,8 +194,9 @@ impl Content {
         }
     }
 
-    /// A peer that has missed a compacted tombstone needs the full state. Tombstones are therefore kept in proportion
-    /// to that state, so that such a transfer costs at most a few times as much as the deletions that caused it.
+    /// A peer that has missed a compacted tombstone needs the full state. Tombstones are therefore
+    /// kept in proportion to that state, so that such a transfer costs at most a few times as much
+    /// as the deletions that caused it.
     fn has_too_many_tombstones(&self, limits: &Limits, rules: Rules) -> bool {
         let whole_bytes = ENTRY_BYTES + self.bytes + self.tombstone_bytes;
         whole_bytes > limits.delta_bytes()
@@ -213,9 +216,9 @@ impl Content {
         Some(Delta { owner, from, to, floor, sum, entries })
     }
 
-    /// Applies a delta that starts at or before this revision. Returns false, and changes nothing, if the result would
-    /// differ from the owner's content. That happens after the owner was restored from a snapshot, because this copy
-    /// then comes from a different history.
+    /// Applies a delta that starts at or before this revision. Returns false, and changes nothing,
+    /// if the result would differ from the owner's content. That happens after the owner was
+    /// restored from a snapshot, because this copy then comes from a different history.
     pub(crate) fn apply(&mut self, delta: &Delta, rules: Rules) -> bool {
         let floor = if holds!(rules, owner_forgets) { delta.floor } else { delta.to };
         if holds!(rules, sums_match)
@@ -232,7 +235,8 @@ impl Content {
         true
     }
 
-    /// Whether this copy already has every entry of the delta up to its own revision. Always true for a full state.
+    /// Whether this copy already has every entry of the delta up to its own revision. Always true
+    /// for a full state.
     fn overlap_matches(&self, delta: &Delta) -> bool {
         let mut known = delta.entries.iter().take_while(|entry| entry.revision <= self.revision);
         delta.from == 0
@@ -255,8 +259,8 @@ impl Content {
         self.checksum.wrapping_add(added).wrapping_sub(old.fold(0, u64::wrapping_add))
     }
 
-    /// Moves past a `revision` that peers hold from a different history. Also raises the floor, so that those peers get
-    /// the full state.
+    /// Moves past a `revision` that peers hold from a different history. Also raises the floor, so
+    /// that those peers get the full state.
     pub(crate) fn bump_revision_past(&mut self, revision: u64) {
         self.revision = revision + 1;
         self.floor = self.revision;
@@ -280,7 +284,8 @@ impl Content {
         self.entries.0.insert_mut(key, LastChange { revision, value, hash });
     }
 
-    /// Removes the last change of a key from the sizes, the checksum and the revision sets, but not from `entries`.
+    /// Removes the last change of a key from the sizes, the checksum and the revision sets, but not
+    /// from `entries`.
     fn subtract(&mut self, key: &Key) {
         let Some(last) = self.entries.last(key) else { return };
         let at = (last.revision, key.clone());

@@ -30,7 +30,8 @@ pub enum Error {
         "the shared maps would take {bytes} bytes, and at most {max} are allowed; delete some entries first"
     )]
     Shared {
-        /// The refused write would have raised the total size of all shared maps to this many bytes.
+        /// The refused write would have raised the total size of all shared maps to this many
+        /// bytes.
         bytes: usize,
         /// The maximum total size of all shared maps, in bytes.
         max: usize,
@@ -38,8 +39,9 @@ pub enum Error {
     /// This node has reached its rate limit for publishing: 64 messages in five seconds.
     #[error("64 messages were published in the last 5 s; wait, or put several into one")]
     TooFast,
-    /// The timestamp of a write to a shared map is more than an hour ahead of this node's clock. Each write
-    /// advances an entry's timestamp by at least 1 ms, so a lasting rate above 1,000 writes a second causes this too.
+    /// The timestamp of a write to a shared map is more than an hour ahead of this node's clock.
+    /// Each write advances an entry's timestamp by at least 1 ms, so a lasting rate above 1,000
+    /// writes a second causes this too.
     #[error(
         "the time of the write is more than an hour ahead, because a clock is wrong or the entry gets more than \
          1,000 writes a second; correct the clock or the timestamp, or write less often"
@@ -50,7 +52,8 @@ pub enum Error {
         "the keys of this member would take {bytes} bytes, and at most {max} are allowed; delete some first"
     )]
     Total {
-        /// The refused write would have raised the size of this member's keys and values to this many bytes.
+        /// The refused write would have raised the size of this member's keys and values to this
+        /// many bytes.
         bytes: usize,
         /// The maximum total size of this member's keys and values, in bytes.
         max: usize,

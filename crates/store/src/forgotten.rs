@@ -1,5 +1,5 @@
-//! Caches the keys of processes that are no longer in the member table. When those processes return after a long
-//! partition, members exchange only what has changed.
+//! Caches the keys of processes that are no longer in the member table. When those processes return
+//! after a long partition, members exchange only what has changed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

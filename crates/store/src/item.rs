@@ -39,7 +39,8 @@ impl Item {
 pub struct Held {
     /// The item.
     pub item: Item,
-    /// The revision of the keys, or the timestamp of the entry. 0 if the member holds nothing of the item.
+    /// The revision of the keys, or the timestamp of the entry. 0 if the member holds nothing of
+    /// the item.
     pub revision: u64,
     /// A hash of the content.
     pub sum: u32,
@@ -54,8 +55,8 @@ impl Held {
         }
     }
 
-    /// The sketch element for this digest. `None` at revision 0, so that a new process without keys does not make
-    /// sketches differ while only some members know it.
+    /// The sketch element for this digest. `None` at revision 0, so that a new process without keys
+    /// does not make sketches differ while only some members know it.
     pub(crate) fn element(self) -> Option<SketchElement> {
         if self.revision == 0 {
             return None;

@@ -1,19 +1,24 @@
-//! A replicated key-value store: each member writes its own keys, and all members read them. This crate does no I/O: a
-//! driver passes in the time, the members and the messages from peers. The README has an example.
+//! A replicated key-value store: each member writes its own keys, and all members read them. This
+//! crate does no I/O: a driver passes in the time, the members and the messages from peers. The
+//! README has an example.
 //!
-//! Most users need the module `store` of [`headcount`](https://docs.rs/headcount) instead. This crate is meant for
-//! users who write their own driver.
+//! Most users need the module `store` of [`headcount`](https://docs.rs/headcount) instead. This
+//! crate is meant for users who write their own driver.
 //!
 //! # Rules
-//! - Keys belong to a *process*: after a restart a member has no keys until its new process writes some.
-//! - Each write raises the *revision* of the owner by one, and a batch counts as one write. Equal revisions of a
-//!   process mean equal content, at all members.
-//! - A [`Delta`] takes a peer from one revision to another. It applies as a whole or not at all, so readers see
-//!   only states that the owner really had, and never an earlier one after a later one.
-//! - A deleted key leaves a tombstone, so that a delta can carry the deletion. Only the owner compacts tombstones, as
-//!   part of a write. A peer that has missed a compacted tombstone gets the full state.
-//! - Any member writes the entries of a shared map ([`MapName`]). The latest write wins. Entries may have a lifetime.
-//! - Messages ([`Store::publish`]) are keys of their sender, which [`Subscription`]s read once and in order.
+//! - Keys belong to a *process*: after a restart a member has no keys until its new process writes
+//!   some.
+//! - Each write raises the *revision* of the owner by one, and a batch counts as one write. Equal
+//!   revisions of a process mean equal content, at all members.
+//! - A [`Delta`] takes a peer from one revision to another. It applies as a whole or not at all, so
+//!   readers see only states that the owner really had, and never an earlier one after a later one.
+//! - A deleted key leaves a tombstone, so that a delta can carry the deletion. Only the owner
+//!   compacts tombstones, as part of a write. A peer that has missed a compacted tombstone gets the
+//!   full state.
+//! - Any member writes the entries of a shared map ([`MapName`]). The latest write wins. Entries
+//!   may have a lifetime.
+//! - Messages ([`Store::publish`]) are keys of their sender, which [`Subscription`]s read once and
+//!   in order.
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 

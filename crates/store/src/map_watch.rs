@@ -25,7 +25,8 @@ pub enum EntryChange {
     },
 }
 
-/// A cursor over the changes of a shared map. A slow reader skips values that were overwritten meanwhile.
+/// A cursor over the changes of a shared map. A slow reader skips values that were overwritten
+/// meanwhile.
 #[derive(Clone, Debug)]
 pub struct MapWatch {
     map: MapName,

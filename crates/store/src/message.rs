@@ -42,13 +42,14 @@ impl Update {
 pub struct Message {
     /// The changes for the receiver to apply.
     pub updates: Vec<Update>,
-    /// The sender's digests. The receiver replies with an update where it is ahead. In a datagram, it also replies with
-    /// its own digest where it is behind.
+    /// The sender's digests. The receiver replies with an update where it is ahead. In a datagram,
+    /// it also replies with its own digest where it is behind.
     pub held: Vec<Held>,
-    /// The first symbols of the sender's set reconciliation sketch. The receiver replies with its digests of the items
-    /// that differ.
+    /// The first symbols of the sender's set reconciliation sketch. The receiver replies with its
+    /// digests of the items that differ.
     pub symbols: Vec<Symbol>,
-    /// Requests every item in this id range that the sender lacks. `held` lists the sender's digests in the range.
+    /// Requests every item in this id range that the sender lacks. `held` lists the sender's
+    /// digests in the range.
     pub range: Option<RangeInclusive<u64>>,
     /// Some data did not fit into this message. The receiver should request it over a stream.
     pub more: bool,
@@ -56,7 +57,8 @@ pub struct Message {
     pub is_news: bool,
     /// The sender wants an answer even if nothing differs.
     pub confirm: bool,
-    /// The sender has [caught up](crate::Store::has_caught_up), so it lacks at most the latest changes.
+    /// The sender has [caught up](crate::Store::has_caught_up), so it lacks at most the latest
+    /// changes.
     pub is_complete: bool,
 }
 
@@ -65,6 +67,7 @@ pub struct Message {
 pub enum Output {
     /// Send this in a datagram. It may get lost.
     Tell(MemberId, Message),
-    /// Send this as a request, over a stream. Pass the reply to [`Store::answered`](crate::Store::answered).
+    /// Send this as a request, over a stream. Pass the reply to
+    /// [`Store::answered`](crate::Store::answered).
     Ask(MemberId, Message),
 }

@@ -8,11 +8,12 @@ use crate::message::{Message, Update};
 /// The maximum encoded size of a [`Held`].
 const HELD_BYTES: usize = 40;
 
-/// The capacity of the queue. A longer queue would take seconds to drain, so the oldest item is dropped and left to
-/// anti-entropy.
+/// The capacity of the queue. A longer queue would take seconds to drain, so the oldest item is
+/// dropped and left to anti-entropy.
 const NEWS_MAX: usize = 100;
 
-/// The ids of the items whose changes await gossip, oldest first, each with its revision before those changes.
+/// The ids of the items whose changes await gossip, oldest first, each with its revision before
+/// those changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct News {
     order: VecDeque<u64>,
@@ -70,8 +71,8 @@ impl Builder {
         fits
     }
 
-    /// Adds an update if it fits. An update that is too large even for an empty message is replaced by its digest
-    /// `held`, so that the receiver pulls it.
+    /// Adds an update if it fits. An update that is too large even for an empty message is replaced
+    /// by its digest `held`, so that the receiver pulls it.
     pub(crate) fn push(&mut self, update: Update, held: Held) -> bool {
         if update.len() > self.limit_bytes {
             self.message.more |= self.push_held(held);

@@ -1,11 +1,13 @@
 //! Maps that any member writes. Of two writes to an entry, the later one wins.
 //!
-//! A deleted entry leaves a tombstone, so that a member that was disconnected cannot bring an older value back. An
-//! entry has no owner that could decide when to drop its tombstone, so two rules bound tombstones:
+//! A deleted entry leaves a tombstone, so that a member that was disconnected cannot bring an older
+//! value back. An entry has no owner that could decide when to drop its tombstone, so two rules
+//! bound tombstones:
 //!
-//! - A map may have a lifetime. All members drop its expired entries and tombstones, and ignore them from peers.
-//! - Tombstones have their own size limit, above which a member drops those with the oldest timestamps. So all members
-//!   keep the latest tombstones, in whatever order they arrive.
+//! - A map may have a lifetime. All members drop its expired entries and tombstones, and ignore
+//!   them from peers.
+//! - Tombstones have their own size limit, above which a member drops those with the oldest
+//!   timestamps. So all members keep the latest tombstones, in whatever order they arrive.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 use std::ops::RangeBounds;
@@ -18,13 +20,15 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::content::{Key, size};
 use crate::item::{Held, Item};
 
-/// The hash of a tombstone. The larger hash wins between writes with equal timestamps, so a deletion wins every tie.
+/// The hash of a tombstone. The larger hash wins between writes with equal timestamps, so a
+/// deletion wins every tie.
 const TOMBSTONE_HASH: u32 = u32::MAX;
 
 /// The minimum capacity of the removal log. Above this, its capacity is the number of entries.
 const REMOVED_MIN: usize = 1_024;
 
-/// The name of a shared map, and how long its entries live. Maps with different lifetimes are different maps.
+/// The name of a shared map, and how long its entries live. Maps with different lifetimes are
+/// different maps.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MapName {
     /// The name.
@@ -142,7 +146,8 @@ impl Shared {
         self.removals
     }
 
-    /// The ids that were dropped since [`Shared::removals`] had this value. `None` if the log is too short for that.
+    /// The ids that were dropped since [`Shared::removals`] had this value. `None` if the log is
+    /// too short for that.
     pub(crate) fn removed_after(&self, removals: u64) -> Option<impl Iterator<Item = u64>> {
         let count = usize::try_from(self.removals.checked_sub(removals)?).ok()?;
         Some(self.removed.range(self.removed.len().checked_sub(count)?..).copied())
@@ -156,8 +161,8 @@ impl Shared {
         self.entries.get(&id).is_some_and(|record| record.is_own)
     }
 
-    /// The ids of the entries last written by this process if `here` is true, or else by other processes. The entry
-    /// that changed least recently comes first.
+    /// The ids of the entries last written by this process if `here` is true, or else by other
+    /// processes. The entry that changed least recently comes first.
     pub(crate) fn ids_written(&self, here: bool) -> Vec<u64> {
         self.changes.values().copied().filter(|id| self.is_own(*id) == here).collect()
     }
@@ -186,7 +191,8 @@ impl Shared {
         self.keys.get(map).into_iter().flatten().filter_map(|key| self.find(map, key))
     }
 
-    /// The entries that changed after the change with this number, each with the number of its last change.
+    /// The entries that changed after the change with this number, each with the number of its last
+    /// change.
     pub(crate) fn changed_after(&self, change: u64) -> impl Iterator<Item = (u64, &SharedEntry)> {
         self.changes.range(change + 1..).filter_map(|(at, id)| Some((*at, self.get(*id)?)))
     }

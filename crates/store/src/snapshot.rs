@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use crate::content::{Content, Index, Key};
 
-/// An immutable snapshot of one member's keys. Cheap to clone and to keep, because snapshots share unchanged data.
+/// An immutable snapshot of one member's keys. Cheap to clone and to keep, because snapshots share
+/// unchanged data.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     index: Index,
@@ -31,8 +32,8 @@ impl Keys {
         self.prefix("")
     }
 
-    /// The revision of this snapshot, which increases with each write by the member. The revision is 0 until this node
-    /// receives the member's first write.
+    /// The revision of this snapshot, which increases with each write by the member. The revision
+    /// is 0 until this node receives the member's first write.
     pub fn revision(&self) -> u64 {
         self.revision
     }

@@ -9,12 +9,12 @@ use crate::content::Content;
 use crate::store::Store;
 use crate::topic::{PREFIX, parse};
 
-/// A subscription remembers its position in this many processes of each name. An earlier process can return, for
-/// example after it was displaced.
+/// A subscription remembers its position in this many processes of each name. An earlier process
+/// can return, for example after it was displaced.
 const PROCESSES_MAX: usize = 4;
 
-/// Beyond this many publishers, a subscription forgets those whose keys the store has dropped. If such a process
-/// returns, its last messages are delivered again.
+/// Beyond this many publishers, a subscription forgets those whose keys the store has dropped. If
+/// such a process returns, its last messages are delivered again.
 const PUBLISHERS_MIN: usize = 1_024;
 
 /// An item of a subscription: a message, or a notice that messages were missed.
@@ -27,8 +27,9 @@ pub enum Published {
         /// The message payload.
         content: Bytes,
     },
-    /// Some of a publisher's messages were missed, because the subscriber was too slow or this node was disconnected.
-    /// A publisher uses one message sequence for all topics, so the missed messages may belong to other topics.
+    /// Some of a publisher's messages were missed, because the subscriber was too slow or this node
+    /// was disconnected. A publisher uses one message sequence for all topics, so the missed
+    /// messages may belong to other topics.
     Missed {
         /// The member that published the missed messages.
         member: Name,
@@ -37,8 +38,8 @@ pub enum Published {
     },
 }
 
-/// Follows a topic. A message that has arrived stays readable when its publisher fails, leaves or restarts, for as long
-/// as the store keeps the keys of that process.
+/// Follows a topic. A message that has arrived stays readable when its publisher fails, leaves or
+/// restarts, for as long as the store keeps the keys of that process.
 #[derive(Clone, Debug)]
 pub struct Subscription {
     topic: String,
@@ -73,13 +74,15 @@ impl Subscription {
         subscription
     }
 
-    /// The next message, if there is one. Each member's messages arrive in the order of publication.
+    /// The next message, if there is one. Each member's messages arrive in the order of
+    /// publication.
     pub fn next(&mut self, store: &Store) -> Option<Published> {
         while self.ready.is_empty() && self.read_next_process(store) {}
         self.ready.pop_front()
     }
 
-    /// Reads one process that has changed, earlier processes before their successors. Returns false if there is none.
+    /// Reads one process that has changed, earlier processes before their successors. Returns false
+    /// if there is none.
     fn read_next_process(&mut self, store: &Store) -> bool {
         if let Some((number, name, content)) = store.forgotten().added_after(self.forgotten) {
             self.forgotten = number;

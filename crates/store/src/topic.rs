@@ -1,4 +1,5 @@
-//! Publishing to topics. A member stores its latest messages as its own keys, so they replicate like any other key.
+//! Publishing to topics. A member stores its latest messages as its own keys, so they replicate
+//! like any other key.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,8 +21,8 @@ const RETENTION_MIN: Duration = Duration::from_secs(5);
 /// The messages that this process has published.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sent {
-    /// The instance id at the first publication. It tells this process's sequence numbers from those of earlier
-    /// processes.
+    /// The instance id at the first publication. It tells this process's sequence numbers from
+    /// those of earlier processes.
     process: Option<u64>,
     count: u64,
     /// The publication times of the last [`SLOTS`] messages, oldest first.
@@ -70,8 +71,9 @@ impl Sent {
         self.revision
     }
 
-    /// The keys of the messages that may be deleted to make room for a write, oldest first. The newest message stays
-    /// unless the write is a message itself, because its sequence number tells subscribers how many they have missed.
+    /// The keys of the messages that may be deleted to make room for a write, oldest first. The
+    /// newest message stays unless the write is a message itself, because its sequence number tells
+    /// subscribers how many they have missed.
     pub(crate) fn expendable(&self, now: Time, is_message: bool) -> impl Iterator<Item = String> {
         let numbers = self.count - self.published_at.len() as u64..self.count;
         let old = numbers

@@ -1,5 +1,5 @@
-//! Following changes. A watch remembers what its reader has seen. It needs no queue: a slow reader skips values
-//! that were overwritten meanwhile.
+//! Following changes. A watch remembers what its reader has seen. It needs no queue: a slow reader
+//! skips values that were overwritten meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,9 +28,9 @@ pub enum Change {
         /// The key.
         key: Key,
     },
-    /// Tells you to discard your copy of one member's keys. A reset occurs when that member restarts, fails or leaves.
-    /// A reset also occurs when you fall too far behind in reading changes. If the member still has keys, each key is
-    /// then reported as a `Set` change.
+    /// Tells you to discard your copy of one member's keys. A reset occurs when that member
+    /// restarts, fails or leaves. A reset also occurs when you fall too far behind in reading
+    /// changes. If the member still has keys, each key is then reported as a `Set` change.
     Reset {
         /// The member's name. Discard all keys that the watch has reported for this member so far.
         member: Name,

@@ -6,12 +6,13 @@
 //!            ├─ again, newcomers first ─────────────────────┼─ acks, but a member has left or joined
 //!            └─ again, then to other peers instead ─────────┴─ silence
 //! ```
-//! Peers that acknowledged the claim gossip it to the others, unless they are leaving too. In a redeployment all
-//! members that a node knows may be leaving, while it has not yet heard of those that replace them. So the pings also
-//! carry the latest joins and leaves, and a change of the view makes earlier acks void.
+//! Peers that acknowledged the claim gossip it to the others, unless they are leaving too. In a
+//! redeployment all members that a node knows may be leaving, while it has not yet heard of those
+//! that replace them. So the pings also carry the latest joins and leaves, and a change of the view
+//! makes earlier acks void.
 //!
-//! A node without peers may be in the middle of its join, and a seed may have its record already. So it tells its seeds,
-//! and the nodes that have pinged it.
+//! A node without peers may be in the middle of its join, and a seed may have its record already.
+//! So it tells its seeds, and the nodes that have pinged it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,10 +33,12 @@ const ACKS_WANTED: usize = 8;
 /// A peer that answers none of this many pings is replaced by another one.
 const ATTEMPTS: u32 = 3;
 
-/// After this many rounds of pings every ack counts, so that a view that keeps changing does not hold a node up.
+/// After this many rounds of pings every ack counts, so that a view that keeps changing does not
+/// hold a node up.
 const STRICT_ROUNDS: u32 = 5;
 
-/// A node waits for this many rounds for a seed that has accepted its connection, but has not answered yet.
+/// A node waits for this many rounds for a seed that has accepted its connection, but has not
+/// answered yet.
 const SEED_ROUNDS: u32 = 5;
 
 /// A ping carries at most this many members that have joined lately, and this many that have left.
@@ -66,8 +69,8 @@ impl Leaving {
         Leaving { wanted: peers.min(ACKS_WANTED), done: peers == 0, ..Leaving::default() }
     }
 
-    /// The node leaves without knowing a peer. Pings may have introduced it to these seeds, which may as well be down, so
-    /// it does not wait for them.
+    /// The node leaves without knowing a peer. Pings may have introduced it to these seeds, which
+    /// may as well be down, so it does not wait for them.
     pub(crate) fn without_peers(
         cx: &mut Context<'_>,
         seeds: impl Iterator<Item = SocketAddr>,
@@ -76,8 +79,9 @@ impl Leaving {
         Leaving { seed_rounds: Some(SEED_ROUNDS), ..Leaving::default() }
     }
 
-    /// Tells the seeds that have been sent this node's record on an open stream. Returns whether the node still waits for
-    /// such a seed. Its answer brings peers, which can acknowledge the leave.
+    /// Tells the seeds that have been sent this node's record on an open stream. Returns whether
+    /// the node still waits for such a seed. Its answer brings peers, which can acknowledge the
+    /// leave.
     pub(crate) fn wait_for_seeds(&mut self, cx: &mut Context<'_>, seeds: &[SocketAddr]) -> bool {
         let Some(rounds) = self.seed_rounds else { return false };
         if rounds == 0 || seeds.is_empty() || !cx.peers.is_empty() {
@@ -178,8 +182,8 @@ impl Leaving {
     }
 }
 
-/// Sends this node's leave to the members that left just before, without waiting for an ack. They may still be running,
-/// and would otherwise introduce this node to newcomers as alive.
+/// Sends this node's leave to the members that left just before, without waiting for an ack. They
+/// may still be running, and would otherwise introduce this node to newcomers as alive.
 pub(crate) fn notify_leaving_members(cx: &mut Context<'_>) {
     for id in latest_leaves(cx) {
         if let Some(address) = cx.table.get(id).map(|record| record.attributes.address) {
@@ -188,7 +192,8 @@ pub(crate) fn notify_leaving_members(cx: &mut Context<'_>) {
     }
 }
 
-/// Sends this node's leave to the members that fell silent last. A member that has only stalled finds it in its socket.
+/// Sends this node's leave to the members that fell silent last. A member that has only stalled
+/// finds it in its socket.
 pub(crate) fn notify_silent_members(cx: &mut Context<'_>) {
     let table = cx.table;
     for (id, _) in table.silent_losses().take(ACKS_WANTED) {
@@ -198,7 +203,8 @@ pub(crate) fn notify_silent_members(cx: &mut Context<'_>) {
     }
 }
 
-/// The latest addresses that have pinged this node while it had no peers. Its acks have introduced it there.
+/// The latest addresses that have pinged this node while it had no peers. Its acks have introduced
+/// it there.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Callers(Vec<SocketAddr>);
 
@@ -222,7 +228,8 @@ fn latest_leaves(cx: &Context<'_>) -> Vec<MemberId> {
     latest(cx, LEAVES_CARRIED, |record| record.claim.status() == Status::Left)
 }
 
-/// Up to `count` other members that match and whose claims are younger than the detection time, the latest first.
+/// Up to `count` other members that match and whose claims are younger than the detection time, the
+/// latest first.
 fn latest(cx: &Context<'_>, count: usize, matches: impl Fn(&Record<'_>) -> bool) -> Vec<MemberId> {
     let is_recent = |record: &Record<'_>| cx.now.since(record.since) < cx.config.detection_time;
     let records = cx.table.records().filter(|it| it.id() != cx.table.own_id());

@@ -1,7 +1,8 @@
 //! The protocol engine of a Headcount node, sans-IO.
 //!
-//! Most users need [`headcount`](https://docs.rs/headcount) instead, which drives the engine on tokio and adds
-//! encryption. This crate is meant for users who bring their own runtime or event loop.
+//! Most users need [`headcount`](https://docs.rs/headcount) instead, which drives the engine on
+//! tokio and adds encryption. This crate is meant for users who bring their own runtime or event
+//! loop.
 //!
 //! An [`Engine`] takes datagrams, stream frames, the time and a random seed. It returns datagrams,
 //! streams to open, the next timeout and events. It never reads a clock or opens a socket. The
@@ -12,15 +13,18 @@
 //!
 //! # Driving the engine
 //! A driver repeats three steps:
-//! 1. Pass each received datagram to [`Engine::receive`], and each stream frame to [`Engine::stream_frame`].
+//! 1. Pass each received datagram to [`Engine::receive`], and each stream frame to
+//!    [`Engine::stream_frame`].
 //! 2. Call [`Engine::tick`] when the time of [`Engine::poll_timeout`] has come.
-//! 3. After every input, drain [`Engine::poll_transmit`], [`Engine::poll_stream`] and [`Engine::poll_event`].
+//! 3. After every input, drain [`Engine::poll_transmit`], [`Engine::poll_stream`] and
+//!    [`Engine::poll_event`].
 //!
-//! Report each incoming connection to [`Engine::stream_accepted`], and each stream's end to [`Engine::stream_closed`].
-//! On an open stream, do what [`Engine::stream_next`] says. Fast crash detection is off until the driver calls
-//! [`Engine::enable_wills`].
+//! Report each incoming connection to [`Engine::stream_accepted`], and each stream's end to
+//! [`Engine::stream_closed`]. On an open stream, do what [`Engine::stream_next`] says. Fast crash
+//! detection is off until the driver calls [`Engine::enable_wills`].
 //!
-//! This driver connects two engines in memory, in virtual time. A real driver uses UDP, TCP and a monotonic clock.
+//! This driver connects two engines in memory, in virtual time. A real driver uses UDP, TCP and a
+//! monotonic clock.
 //!
 //! ```
 //! use std::error::Error;

@@ -38,8 +38,8 @@ pub(crate) trait LifeCycle {
     }
 }
 
-/// Implements [`LifeCycle`] for a struct by calling the listed fields in their order. The calls are static,
-/// so a duty that a field does not have costs nothing.
+/// Implements [`LifeCycle`] for a struct by calling the listed fields in their order. The calls are
+/// static, so a duty that a field does not have costs nothing.
 macro_rules! life_cycle_of {
     ($owner:ty: $($field:ident),+) => {
         impl $crate::lifecycle::LifeCycle for $owner {

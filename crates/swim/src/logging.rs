@@ -1,7 +1,8 @@
-//! The engine's log. It opens no span, which would hide the node's name in JSON. No line may contain a key, a will or
-//! a stored value, so messages appear only by their kind.
+//! The engine's log. It opens no span, which would hide the node's name in JSON. No line may
+//! contain a key, a will or a stored value, so messages appear only by their kind.
 //!
-//! This module must not be named `log`: with its feature `log`, tracing's macros import the crate of that name.
+//! This module must not be named `log`: with its feature `log`, tracing's macros import the crate
+//! of that name.
 
 use std::net::SocketAddr;
 

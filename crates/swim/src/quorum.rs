@@ -16,9 +16,9 @@
 //! The failure detector ignores these pings: silence opens no investigation. With a learned
 //! electorate there are none.
 //!
-//! An answer is a vote whatever the status of the voter: the proof needs only a process in one place.
-//! Failed voters are pinged too, and a node in rejoin back-off keeps pinging, so that the majority
-//! returns without waiting for equal views.
+//! An answer is a vote whatever the status of the voter: the proof needs only a process in one
+//! place. Failed voters are pinged too, and a node in rejoin back-off keeps pinging, so that the
+//! majority returns without waiting for equal views.
 
 use std::net::SocketAddr;
 use std::time::Duration;

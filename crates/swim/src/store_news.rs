@@ -1,5 +1,6 @@
-//! What the engine carries for the members' keys: a hash of them in every heartbeat, and news in datagrams. The
-//! engine passes these on as bytes. Drivers keep a [`Store`] beside it, and decode them by [`StoreInput::pass_to`].
+//! What the engine carries for the members' keys: a hash of them in every heartbeat, and news in
+//! datagrams. The engine passes these on as bytes. Drivers keep a [`Store`] beside it, and decode
+//! them by [`StoreInput::pass_to`].
 
 use std::collections::VecDeque;
 

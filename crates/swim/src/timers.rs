@@ -1,7 +1,7 @@
 //! All timers of the engine, with one deadline each.
 //!
-//! Periodic work need not be punctual. Its timers may fire a little early if the node is awake anyway, which an idle node
-//! is whenever it pings or is pinged.
+//! Periodic work need not be punctual. Its timers may fire a little early if the node is awake
+//! anyway, which an idle node is whenever it pings or is pinged.
 
 use std::time::Duration;
 

@@ -30,8 +30,9 @@ impl<T> Default for Rendezvous<T> {
 }
 
 impl Rendezvous<Member> {
-    /// Maps keys to `members`: `Rendezvous::of(node.members().serving())`. That list depends on what each node can
-    /// reach. If all nodes must agree on the owner, use [`headcount::Node::assignment`].
+    /// Maps keys to `members`: `Rendezvous::of(node.members().serving())`. That list depends on
+    /// what each node can reach. If all nodes must agree on the owner, use
+    /// [`headcount::Node::assignment`].
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Rendezvous<Member> {
         members.into_iter().map(|member| (member.id(), member.clone())).collect()
     }

@@ -42,8 +42,8 @@ impl<E> Replica<E> {
         self.contacts.get(self.member.id())
     }
 
-    /// Wraps the service of this replica. If its `poll_ready` fails, the member is removed, and inserted
-    /// again after 250 ms. The pause doubles with each failure in a row, up to 8 s.
+    /// Wraps the service of this replica. If its `poll_ready` fails, the member is removed, and
+    /// inserted again after 250 ms. The pause doubles with each failure in a row, up to 8 s.
     pub fn supervise<S>(&self, service: S) -> Supervised<S> {
         let failure = (self.member.id(), Arc::clone(&self.suspect));
         Supervised { service, report: Some((self.failures.clone(), failure)) }

@@ -1,4 +1,5 @@
-//! Replaces services that failed. A balancer drops a service whose `poll_ready` fails, and tells nobody.
+//! Replaces services that failed. A balancer drops a service whose `poll_ready` fails, and tells
+//! nobody.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -22,7 +23,8 @@ const STEADY_AFTER: Duration = Duration::from_secs(60);
 /// A member whose service failed, and the flag that identifies the replica.
 pub(crate) type Failure = (MemberId, Arc<AtomicBool>);
 
-/// A service that is made anew after its `poll_ready` fails. Returned by [`Replica::supervise`](crate::Replica::supervise).
+/// A service that is made anew after its `poll_ready` fails. Returned by
+/// [`Replica::supervise`](crate::Replica::supervise).
 #[derive(Clone, Debug)]
 pub struct Supervised<S> {
     pub(crate) service: S,

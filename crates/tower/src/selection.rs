@@ -109,7 +109,8 @@ impl<E: Clone + PartialEq> Selection<E> {
     fn update_candidate(&mut self, member: &Member, now: Instant) {
         let id = member.id();
         if member.is_unreachable() || member.is_proven_dead() {
-            // No penalty: the fault may be on this node, or the process cannot return. A crash loop shows as recovering.
+            // No penalty: the fault may be on this node, or the process cannot return. A crash loop
+            // shows as recovering.
             self.changed.extend(self.candidates.remove(&id).map(|_| id));
             self.retries.remove(&id);
             return;

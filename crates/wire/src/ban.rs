@@ -16,7 +16,8 @@ pub struct Ban {
     pub name: Name,
     /// When the ban ends, in Unix milliseconds.
     pub until_ms: u64,
-    /// The operator's reason for the ban. May be empty, and has at most [`MAX_BAN_REASON_BYTES`] bytes.
+    /// The operator's reason for the ban. May be empty, and has at most [`MAX_BAN_REASON_BYTES`]
+    /// bytes.
     pub reason: String,
 }
 

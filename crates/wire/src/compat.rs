@@ -1,4 +1,5 @@
-//! Deprecated entry points of earlier releases. Programs that use them still compile. Headcount calls none of them.
+//! Deprecated entry points of earlier releases. Programs that use them still compile. Headcount
+//! calls none of them.
 
 #![allow(deprecated, reason = "the wrappers use each other")]
 

@@ -250,7 +250,8 @@ impl DatagramBuilder {
 }
 
 impl DatagramMessage {
-    /// Checks and decodes a datagram of `cluster`. A `pool` saves time and memory, and never changes the result.
+    /// Checks and decodes a datagram of `cluster`. A `pool` saves time and memory, and never
+    /// changes the result.
     ///
     /// # Errors
     /// [`DecodeError`] if any part of the datagram is invalid.

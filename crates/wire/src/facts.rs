@@ -1,4 +1,5 @@
-//! Bans, parameters and missing members, as versioned facts that merge. Internal to the engine and its state file.
+//! Bans, parameters and missing members, as versioned facts that merge. Internal to the engine and
+//! its state file.
 
 use headcount_state::{Claim, Status, Update};
 use prost::Message;

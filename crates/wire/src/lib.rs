@@ -12,9 +12,10 @@
 //! assert!(DatagramMessage::decode(ClusterId::of("payments"), &bytes, None).is_err());
 //! ```
 //!
-//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs) builds a small gossip
-//! cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
-//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use [`headcount`](https://docs.rs/headcount).
+//! [The example `gossip`](https://docs.rs/crate/headcount-fanout/latest/source/examples/gossip.rs)
+//! builds a small gossip cluster from `headcount-wire`, `headcount-state` and `headcount-fanout`:
+//! `cargo run -p headcount-fanout --example gossip`. For a complete node, use
+//! [`headcount`](https://docs.rs/headcount).
 //!
 //! A datagram has a fixed header, a [`Heartbeat`], one [`Body`] and as many [`Update`]s as fit its
 //! budget. A stream carries [`Frame`]s of the same structure, or one [`Request`] and its reply.

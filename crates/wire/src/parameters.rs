@@ -9,8 +9,8 @@ use crate::{proto, whole_millis};
 /// The detector settings of a cluster. All members use the same ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Parameters {
-    /// 0 when the cluster starts. Every change in the running cluster raises it, at least to the Unix
-    /// time in seconds.
+    /// 0 when the cluster starts. Every change in the running cluster raises it, at least to the
+    /// Unix time in seconds.
     pub epoch: u32,
     /// The number of the failure detector in the protocol. A receiver may not know it.
     pub detector: u32,

@@ -25,8 +25,9 @@ pub const MAX_REPLY_BYTES: usize = 64 << 20;
 /// This bit of a reply's length says that a [`CallFailure`] follows in place of the reply.
 pub const CALL_FAILURE_BIT: u32 = 1 << 31;
 
-/// This bit of a reply's length promises that the receiver will read another request from the stream, until the stream
-/// is a minute old. It is set only for a caller that names its [callee](RequestHeader::callee).
+/// This bit of a reply's length promises that the receiver will read another request from the
+/// stream, until the stream is a minute old. It is set only for a caller that names its
+/// [callee](RequestHeader::callee).
 pub const STAYS_OPEN_BIT: u32 = 1 << 30;
 
 /// The optional fields of a request. Older members neither send nor read them.
@@ -39,9 +40,11 @@ pub struct RequestHeader {
     pub callee: Option<Name>,
     /// The number of handlers that wait for this request.
     pub depth: u8,
-    /// The caller of a [`Request::View`] is an inspector, not a member. It asks for details, and may get a [`Refusal`].
+    /// The caller of a [`Request::View`] is an inspector, not a member. It asks for details, and
+    /// may get a [`Refusal`].
     pub is_inspection: bool,
-    /// The inspector also asks for the history of the member with this name, or of all members if it is empty.
+    /// The inspector also asks for the history of the member with this name, or of all members if
+    /// it is empty.
     #[doc(hidden)]
     pub history: Option<String>,
 }
@@ -51,8 +54,8 @@ pub struct RequestHeader {
 pub enum Request {
     /// What the receiver sees. The reply is a [`ViewMessage`](crate::ViewMessage).
     View,
-    /// The keys that the caller lacks, by what it holds. The reply is a [`Message`], too. A member that leaves also
-    /// sends its entries of shared maps this way.
+    /// The keys that the caller lacks, by what it holds. The reply is a [`Message`], too. A member
+    /// that leaves also sends its entries of shared maps this way.
     Store(Message),
     /// A call to a service that is built on the cluster. The reply is the service's.
     Call {

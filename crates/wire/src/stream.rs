@@ -17,8 +17,8 @@ use crate::{proto, update};
 /// The largest stream frame, without the length before it.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024;
 
-/// The most bytes of datagrams in one frame. With their lengths and the frame's own fields, they fit
-/// [`MAX_FRAME_BYTES`].
+/// The most bytes of datagrams in one frame. With their lengths and the frame's own fields, they
+/// fit [`MAX_FRAME_BYTES`].
 pub const TUNNEL_BYTES: usize = 48 * 1024;
 
 /// The smallest budget of a chunk. Every update fits, so an exchange always makes progress.
@@ -103,12 +103,13 @@ pub struct Refuse {
 /// Why a peer refused a join or an exchange of member tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RefuseCode {
-    /// A reason that has no code of its own. The `detail` text of the refusal describes the reason. Unknown codes from
-    /// newer releases also map to this variant.
+    /// A reason that has no code of its own. The `detail` text of the refusal describes the reason.
+    /// Unknown codes from newer releases also map to this variant.
     Other,
     /// The two nodes support no common protocol version.
     Protocol,
-    /// The peer has reached its rate limit for transfers of the member table. Try another member, or retry later.
+    /// The peer has reached its rate limit for transfers of the member table. Try another member,
+    /// or retry later.
     Busy,
     /// The peer is leaving the cluster.
     Leaving,
@@ -124,8 +125,9 @@ pub struct FrameMessage {
     pub heartbeat: Heartbeat,
     /// The message.
     pub frame: Frame,
-    /// Encoded datagrams for a peer that UDP does not reach, attached to a ping or an ack. They must have at most
-    /// [`TUNNEL_BYTES`] together. [`FrameMessage::decode`] does not check their contents.
+    /// Encoded datagrams for a peer that UDP does not reach, attached to a ping or an ack. They
+    /// must have at most [`TUNNEL_BYTES`] together. [`FrameMessage::decode`] does not check their
+    /// contents.
     pub datagrams: Vec<Bytes>,
     /// Facts, attached to a hello, a ping or an ack. The frame must still fit [`MAX_FRAME_BYTES`].
     #[doc(hidden)]
@@ -172,10 +174,11 @@ impl FrameMessage {
         FrameMessage { heartbeat, frame, datagrams: Vec::new(), facts: None }
     }
 
-    /// Encodes the frame, including the length before it. The frame has at most [`MAX_FRAME_BYTES`].
+    /// Encodes the frame, including the length before it. The frame has at most
+    /// [`MAX_FRAME_BYTES`].
     ///
-    /// Use [`ChunkBuilder`] for chunks: it reports which updates fit. This function drops those that do
-    /// not fit, and then clears the flag `last`.
+    /// Use [`ChunkBuilder`] for chunks: it reports which updates fit. This function drops those
+    /// that do not fit, and then clears the flag `last`.
     pub fn encode(&self, cluster: ClusterId) -> Bytes {
         if let Frame::Chunk { updates, last } = &self.frame {
             let mut chunk = ChunkBuilder::new(cluster, MAX_FRAME_BYTES, &self.heartbeat);
@@ -205,8 +208,8 @@ impl FrameMessage {
         writer
     }
 
-    /// Checks and decodes a stream frame of `cluster`, without the length before it. A `pool` saves time and memory,
-    /// and never changes the result.
+    /// Checks and decodes a stream frame of `cluster`, without the length before it. A `pool` saves
+    /// time and memory, and never changes the result.
     ///
     /// # Errors
     /// [`DecodeError`] if any part of the frame is invalid.

@@ -31,7 +31,8 @@ impl Will {
         self.member
     }
 
-    /// The instance of the process: a hash of member and secret. `None` if that is 0; draw another secret.
+    /// The instance of the process: a hash of member and secret. `None` if that is 0; draw another
+    /// secret.
     pub fn instance(&self) -> Option<Instance> {
         let hash = Sha256::new_with_prefix("headcount will")
             .chain_update(self.member.as_u64().to_le_bytes())

@@ -3,9 +3,9 @@
 //! ```text
 //! cargo run --manifest-path examples/quic/Cargo.toml
 //! ```
-//! All members have the same certificate and its key. Who does not have them gets no connection, so the
-//! node needs no key of its own. QUIC does not tell that a process is gone, as TCP does by refusing. So
-//! the others notice its silence, after the detection time.
+//! All members have the same certificate and its key. Who does not have them gets no connection, so
+//! the node needs no key of its own. QUIC does not tell that a process is gone, as TCP does by
+//! refusing. So the others notice its silence, after the detection time.
 
 #![allow(
     deprecated,

@@ -1,17 +1,19 @@
 //! `headcount-lab`: the experiments behind the measurements in `docs/`. One file per command.
 //!
-//! A full command takes minutes. `--only` selects rows by name or prefix. For `detect` and `scale`, you can put other
-//! sizes into the name, such as `crash-2-of-50` or `idle-50`. `--scenario` prints a row's scenario for `headcount sim`,
-//! as in `detect --only kill-20 --detector observers --scenario`.
+//! A full command takes minutes. `--only` selects rows by name or prefix. For `detect` and `scale`,
+//! you can put other sizes into the name, such as `crash-2-of-50` or `idle-50`. `--scenario` prints
+//! a row's scenario for `headcount sim`, as in
+//! `detect --only kill-20 --detector observers --scenario`.
 //!
-//! Simulated figures depend only on the code and the random seed. Unless an experiment says otherwise, the nodes know
-//! each other from the start.
+//! Simulated figures depend only on the code and the random seed. Unless an experiment says
+//! otherwise, the nodes know each other from the start.
 //!
-//! The lab counts the bytes that nodes send, unencrypted, plus 28 bytes of headers per datagram and 40 per stream
-//! frame. It does not count TCP handshakes and acknowledgements. The metrics of `headcount sim run` leave the headers
-//! out, so they are lower.
+//! The lab counts the bytes that nodes send, unencrypted, plus 28 bytes of headers per datagram and
+//! 40 per stream frame. It does not count TCP handshakes and acknowledgements. The metrics of
+//! `headcount sim run` leave the headers out, so they are lower.
 //!
-//! `tests/program.rs` keeps the documented idle traffic of 3 and 100 nodes and the two main detection times up to date.
+//! `tests/program.rs` keeps the documented idle traffic of 3 and 100 nodes and the two main
+//! detection times up to date.
 
 mod adapt;
 mod bench;

@@ -1,4 +1,5 @@
-//! Checks that a calm cluster raises no alarm: from its forming until the first fault, on a network without loss.
+//! Checks that a calm cluster raises no alarm: from its forming until the first fault, on a network
+//! without loss.
 //!
 //! The cluster has formed once every node has listed all nodes as live.
 

@@ -60,7 +60,8 @@ impl Announcements {
         let Some(subject) = event.subject else { return };
         if kind == EventKind::Forgotten {
             let mut entry = self.ended_lives.of(process, subject);
-            // A live member may be forgotten, too: by a process that starts over after a long isolation.
+            // A live member may be forgotten, too: by a process that starts over after a long
+            // isolation.
             if let Some(Ended { life, dead: true, .. }) = entry.get() {
                 entry.set(Ended { life, incarnation: u32::MAX, dead: true });
             }
@@ -123,7 +124,8 @@ impl Announcements {
         }
     }
 
-    /// Whether an outdated claim may have waited during all of `from..=to` in a node that was harmed or cut off.
+    /// Whether an outdated claim may have waited during all of `from..=to` in a node that was
+    /// harmed or cut off.
     fn may_have_waited(
         &self,
         truth: &GroundTruth,

@@ -23,7 +23,8 @@ pub(crate) struct View {
 /// The expected view of a set of nodes that can reach each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Group {
-    /// Members that views must hold, each as one of the listed processes. A member has several in a name conflict.
+    /// Members that views must hold, each as one of the listed processes. A member has several in a
+    /// name conflict.
     pub(crate) required: BTreeMap<MemberId, BTreeSet<Instance>>,
     /// Impaired members. Views may hold them or not.
     pub(crate) tolerated: BTreeSet<MemberId>,

@@ -5,7 +5,8 @@
 //! | `link` | a fifth of the accuser's live hosts have an intact link to it; half, if the accuser asks only a sample |
 //! | `silent` | the accuser has an intact link to it, or has a path through one other member and asks all members |
 //!
-//! Only nodes whose other faults are negligible count, because other faults have their own excuses (`harm.rs`).
+//! Only nodes whose other faults are negligible count, because other faults have their own excuses
+//! (`harm.rs`).
 
 use headcount_state::{Reason, Time};
 use headcount_swim::{Engine, Member};
@@ -31,7 +32,8 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    /// `None` unless the event reports a verdict on a host, and `engine` has reached that verdict itself.
+    /// `None` unless the event reports a verdict on a host, and `engine` has reached that verdict
+    /// itself.
     pub(crate) fn of(
         truth: &GroundTruth,
         event: &ObservedEvent,

@@ -1,4 +1,5 @@
-//! Which faults with `from` and `to` apply to the same link. A round trip between two sites meets no fault of a third.
+//! Which faults with `from` and `to` apply to the same link. A round trip between two sites meets
+//! no fault of a third.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,8 @@ use headcount_state::MemberId;
 use crate::ground_truth::Cause;
 use crate::scenario::{Scenario, members_of};
 
-/// For each such fault, by its number: whether a node is among its senders, and among its receivers.
+/// For each such fault, by its number: whether a node is among its senders, and among its
+/// receivers.
 type Site = BTreeMap<usize, [bool; 2]>;
 
 #[derive(Clone, Debug)]
@@ -36,7 +38,8 @@ impl DirectedFaults {
         DirectedFaults { sites: of_nodes.iter().cloned().collect(), of_nodes }
     }
 
-    /// For each site, whether a fault of `node` applies to its links to that site. Faults without a direction always do.
+    /// For each site, whether a fault of `node` applies to its links to that site. Faults without a
+    /// direction always do.
     pub(super) fn links_of(&self, node: usize) -> impl Iterator<Item = impl Fn(Cause) -> bool> {
         let own = self.of_nodes.get(node);
         self.sites.iter().map(move |peer| {

@@ -1,7 +1,7 @@
 //! Measures how many more datagrams the members send while faults last than when all is calm.
 //!
-//! This exposes feedback loops, in which a detector's answers trigger ever more queries. Tables and keys do not count,
-//! because joins, restarts, heals and writes are expected to send them.
+//! This exposes feedback loops, in which a detector's answers trigger ever more queries. Tables and
+//! keys do not count, because joins, restarts, heals and writes are expected to send them.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use crate::checkers::Metrics;
 use crate::ground_truth::GroundTruth;
 use crate::scenario::{Fault, Scenario};
 
-/// Periods of calm that are measured. Shorter faults count only in a run without a longer fault, and are
-/// then measured for this long.
+/// Periods of calm that are measured. Shorter faults count only in a run without a longer fault,
+/// and are then measured for this long.
 const PERIODS: u32 = 10;
 
 /// The datagrams in some parts of the run.
@@ -45,7 +45,8 @@ impl Count {
         }
     }
 
-    /// All datagrams, and the probes among them, per process and second up to `end`. A stalled process counts too.
+    /// All datagrams, and the probes among them, per process and second up to `end`. A stalled
+    /// process counts too.
     fn rates(&self, truth: &GroundTruth, end: Time) -> [f64; 2] {
         let mut process_s = 0.0;
         let mut counted_until = Time::ZERO;
@@ -91,7 +92,8 @@ impl FaultTraffic {
             .filter(|fault| !fault.is_topology());
         spans.extend(extra.map(|fault| fault.at..fault.until.unwrap_or(end)));
 
-        // The end of the run is calm if the faults are long over. Otherwise the time before them is.
+        // The end of the run is calm if the faults are long over. Otherwise the time before them
+        // is.
         let first = spans.iter().map(|span| span.start).min().unwrap_or(end);
         let over = spans.iter().all(|span| span.end + window * 2 <= end);
         let calm_until = if over { end } else { first };
@@ -140,7 +142,8 @@ mod tests {
 
     const PING: Body = Body::Ping { nonce: 1, target: None };
 
-    /// Both metrics if three nodes send a ping a second, and six of `extra` from 20 s on until a loss ends.
+    /// Both metrics if three nodes send a ping a second, and six of `extra` from 20 s on until a
+    /// loss ends.
     fn measure(until: Option<u64>, extra: &Body) -> [f64; 2] {
         let ends = until.map(|until| format!("until = '{until}s'")).unwrap_or_default();
         let loss = format!("[[faults]]\nkind = 'loss'\nat = '20s'\nrate = 0.1\n{ends}");

@@ -15,7 +15,8 @@ pub(crate) struct Incarnations {
 }
 
 impl Incarnations {
-    /// Adds a process's record of itself. Ignores claims that are not live, or that are about another life than `life`.
+    /// Adds a process's record of itself. Ignores claims that are not live, or that are about
+    /// another life than `life`.
     pub(crate) fn own_claim(
         &mut self,
         at: Time,
@@ -30,8 +31,8 @@ impl Incarnations {
         if self.largest.len() <= process {
             self.largest.resize(process + 1, None);
         }
-        // After its clock is corrected, a process gives up a generation that is too far ahead to be admitted. No node
-        // may hold that generation afterwards.
+        // After its clock is corrected, a process gives up a generation that is too far ahead to be
+        // admitted. No node may hold that generation afterwards.
         let admitted_max = life.generation.saturating_add(MAX_GENERATION_LEAD);
         let largest = self.largest[process].filter(|(was, _)| was.generation < admitted_max);
         let largest = largest.unwrap_or(current);

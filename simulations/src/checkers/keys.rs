@@ -1,5 +1,5 @@
-//! Checks the key-value store: readers see only revisions that the owner wrote, revisions never go back, and all
-//! members end with the latest revision.
+//! Checks the key-value store: readers see only revisions that the owner wrote, revisions never go
+//! back, and all members end with the latest revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +9,8 @@ use headcount_store::{Held, Item, Message, Owner, Store, Update};
 
 use crate::checkers::{ALL_EXCUSED, Finding, Metrics, Text, Violations, text};
 
-/// All members must hold the same keys this long after the last write, and after their views became equal.
+/// All members must hold the same keys this long after the last write, and after their views became
+/// equal.
 const SETTLED: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -35,8 +36,8 @@ pub(crate) struct Keys {
     bytes: u64,
 }
 
-/// The write time and the hashes of each revision of each item. A revision may have two hashes if the writer's machine
-/// was cloned.
+/// The write time and the hashes of each revision of each item. A revision may have two hashes if
+/// the writer's machine was cloned.
 #[derive(Debug, Default)]
 pub(crate) struct WriteHistory(BTreeMap<(Item, u64), (Time, BTreeSet<u32>)>);
 

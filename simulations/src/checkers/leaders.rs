@@ -1,5 +1,5 @@
-//! Checks leader election: a group never has two leaders, fencing tokens never decrease, and a leader is elected soon
-//! after the faults end.
+//! Checks leader election: a group never has two leaders, fencing tokens never decrease, and a
+//! leader is elected soon after the faults end.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use headcount_state::Time;
 use crate::checkers::{Finding, Metrics, Violations};
 use crate::scenario::Scenario;
 
-/// The time allowed for a Raft election. A group must have a leader again after two leases plus this time.
+/// The time allowed for a Raft election. A group must have a leader again after two leases plus
+/// this time.
 const ELECTION: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -46,7 +47,8 @@ impl Leaders {
         }
     }
 
-    /// Records that the node in `own` acquired or renewed the lease. `other` is another node that leads at this moment.
+    /// Records that the node in `own` acquired or renewed the lease. `other` is another node that
+    /// leads at this moment.
     pub(crate) fn leads(&mut self, now: Time, own: (usize, Token), other: Option<(usize, Token)>) {
         let (node, token) = own;
         if let Some((other, its)) = other {

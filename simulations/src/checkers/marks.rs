@@ -1,7 +1,8 @@
-//! Checks that a node shows an unreachable member as reachable again only after that member's own ack.
+//! Checks that a node shows an unreachable member as reachable again only after that member's own
+//! ack.
 //!
-//! One ack is enough here, because one ack rightly ends the mark of a silent member. The engine's own tests cover the
-//! five acks that a lossy link needs.
+//! One ack is enough here, because one ack rightly ends the mark of a silent member. The engine's
+//! own tests cover the five acks that a lossy link needs.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::record::{EventKind, ObservedEvent};
 
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
-    /// By the number of a process: the members that it shows as unreachable, and that have sent it no ack since.
+    /// By the number of a process: the members that it shows as unreachable, and that have sent it
+    /// no ack since.
     unanswered: BTreeMap<usize, Vec<MemberId>>,
     ended: u64,
     violations: Violations,

@@ -1,6 +1,7 @@
 //! Checks that the events of a process report every change of its members.
 //!
-//! A mirror holds each member as the last event showed it, as an application would. It must equal the member list.
+//! A mirror holds each member as the last event showed it, as an application would. It must equal
+//! the member list.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::checkers::{Finding, NodeId, Violations, text};
 /// The mirrors of larger clusters would take too much time and memory.
 const NODES_MAX: usize = 100;
 
-/// A mirror is compared at most once per period. Without an event or a changed table, it is compared once in this many.
+/// A mirror is compared at most once per period. Without an event or a changed table, it is
+/// compared once in this many.
 const QUIET_PERIODS: u32 = 16;
 
 #[derive(Debug)]
@@ -47,7 +49,8 @@ impl Mirrors {
         mirror.compared_hash = None;
     }
 
-    /// All events of the engine must have been observed. The first call for a process takes its snapshot.
+    /// All events of the engine must have been observed. The first call for a process takes its
+    /// snapshot.
     pub(crate) fn inspect(&mut self, now: Time, node: usize, engine: &Engine) {
         let hash = Some(engine.table().summary().sync);
         let mirror = self.by_node.entry(node).or_insert_with(|| Mirror {

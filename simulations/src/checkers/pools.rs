@@ -1,7 +1,8 @@
-//! Checks that damping never withholds more than half of a pool: the live members with the same tags and zone.
+//! Checks that damping never withholds more than half of a pool: the live members with the same
+//! tags and zone.
 //!
-//! A member learns of its pool by gossip. So a member that is damped while too few serve is a violation only if that lasts
-//! for 2 D, while the member runs and all its links work.
+//! A member learns of its pool by gossip. So a member that is damped while too few serve is a
+//! violation only if that lasts for 2 D, while the member runs and all its links work.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Checks that at most one side of a partition has a majority, and that every node that should have a majority has it.
+//! Checks that at most one side of a partition has a majority, and that every node that should have
+//! a majority has it.
 //!
 //! A side is a set of processes that could have exchanged messages, directly or in a chain, within
 //! the last detection time and 2 s. It consists of processes, not nodes: a process that restarts on
@@ -50,7 +51,8 @@ pub(crate) struct Quorums {
     processes: Vec<Process>,
     /// When each node was last impaired, by node.
     impaired: Vec<Option<Time>>,
-    /// When each node was last seen not to be a member. Its peers may not know it yet, or know only its old address.
+    /// When each node was last seen not to be a member. Its peers may not know it yet, or know only
+    /// its old address.
     not_member: Vec<Option<Time>>,
     partitioned: u64,
     majorities: u64,

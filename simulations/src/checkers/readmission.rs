@@ -5,12 +5,13 @@
 //! | `returned_is_alive` | 2 D after the outage of a single member, every node shows it as alive |
 //! | `returned_is_serving` | after one more D it gets work, unless it has failed more than three times in ten minutes |
 //!
-//! An outage is any time in which the member is frozen or slow, or a fault affects its links. It counts only if it
-//! begins while all members list each other, and no other member has one meanwhile. The times count from the last step
-//! of any fault. A member may wait to rejoin if its link lost packets, or worked for less than 2 D between two outages.
+//! An outage is any time in which the member is frozen or slow, or a fault affects its links. It
+//! counts only if it begins while all members list each other, and no other member has one
+//! meanwhile. The times count from the last step of any fault. A member may wait to rejoin if its
+//! link lost packets, or worked for less than 2 D between two outages.
 //!
-//! The metric `serving_changes` counts how often the serving state of such a member, or its place in key assignments,
-//! has changed at the node that saw the most changes.
+//! The metric `serving_changes` counts how often the serving state of such a member, or its place
+//! in key assignments, has changed at the node that saw the most changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -243,7 +244,8 @@ mod tests {
     use crate::checkers::completeness::tests::survivors;
     use crate::ground_truth::fixture::{at, cluster};
 
-    /// The nodes in `cut` have no link from 40 to 50 s. `spoil` changes how node 0 shows node 1 from then on.
+    /// The nodes in `cut` have no link from 40 to 50 s. `spoil` changes how node 0 shows node 1
+    /// from then on.
     fn failed_checks(cut: &[usize], link: LinkState, spoil: fn(&mut [Survivor])) -> Vec<String> {
         let (mut checker, truth) = (Readmission::new(Duration::from_secs(5)), cluster(4));
         for secs in 0..70 {

@@ -1,8 +1,8 @@
 //! Checks the reconnection that `docs/detection.md` promises, for the detection time D.
 //!
-//! Members that list each other form a group. If all running members are connected, and a member of one group has a
-//! seed or a lost member in another, the two merge: within 12 D where datagrams pass, and within 60 D over streams.
-//! The times count from the last step of any fault.
+//! Members that list each other form a group. If all running members are connected, and a member of
+//! one group has a seed or a lost member in another, the two merge: within 12 D where datagrams
+//! pass, and within 60 D over streams. The times count from the last step of any fault.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +21,8 @@ pub(crate) const BY_STREAMS: u32 = 60;
 #[derive(Debug)]
 pub(crate) struct Reconnection {
     detection_time: Duration,
-    /// Since when datagrams have passed between all members, and since when datagrams or streams have.
+    /// Since when datagrams have passed between all members, and since when datagrams or streams
+    /// have.
     connected: [Option<Time>; 2],
     violations: Violations,
     /// Number of samples in which the promise applied.
@@ -34,7 +35,8 @@ impl Reconnection {
         Reconnection { detection_time, connected: [None; 2], violations, applied: 0 }
     }
 
-    /// `disturbed` is the last step of a fault. `candidates` gives the nodes at the seeds and lost members of a node.
+    /// `disturbed` is the last step of a fault. `candidates` gives the nodes at the seeds and lost
+    /// members of a node.
     pub(crate) fn sampled(
         &mut self,
         (now, disturbed): (Time, Time),

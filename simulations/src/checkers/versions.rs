@@ -20,7 +20,8 @@ pub(crate) struct Versions {
 impl Versions {
     pub(crate) fn observe(&mut self, event: &ObservedEvent) {
         let (Some(subject), Some(life)) = (event.subject, event.life) else { return };
-        // Terminal claims have no incarnation; they rank above all others. `Updated` reports those of the observer.
+        // Terminal claims have no incarnation; they rank above all others. `Updated` reports those
+        // of the observer.
         let terminal = matches!(event.kind, EventKind::Failed | EventKind::Left)
             || (event.kind == EventKind::Updated && !event.by_member && event.incarnation == 0);
         let reported = (life, if terminal { u32::MAX } else { event.incarnation });
@@ -35,7 +36,8 @@ impl Versions {
             .is_some_and(|(shown, _)| shown.instance != life.instance && life < shown)
             && self.displaced.remove(&(event.process, subject))
         {
-            // A displaced process that starts over shows its own claim again, which is below that of the winner.
+            // A displaced process that starts over shows its own claim again, which is below that
+            // of the winner.
             entry.set((life, event.incarnation));
         }
 

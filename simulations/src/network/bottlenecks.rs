@@ -1,6 +1,8 @@
-//! Links with a limited rate. Each direction has one queue, which all datagrams and streams that cross the link share.
+//! Links with a limited rate. Each direction has one queue, which all datagrams and streams that
+//! cross the link share.
 //!
-//! A link is a token bucket with a drop-tail queue, like `tc tbf`. With a queue of length zero it is a policer.
+//! A link is a token bucket with a drop-tail queue, like `tc tbf`. With a queue of length zero it
+//! is a policer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,7 +37,8 @@ impl Queue {
         Duration::from_micros(bytes as u64 * 8_000 / u64::from(self.kbit_per_s.max(1)))
     }
 
-    /// Lets paced data enter the queue. Returns the time up to which the link may be busy without delaying a packet.
+    /// Lets paced data enter the queue. Returns the time up to which the link may be busy without
+    /// delaying a packet.
     fn advance(&mut self, now: Time) -> Time {
         let burst = self.transmission_time(BURST_BYTES);
         // TCP's congestion control keeps a queue about half full while a sender has data.
@@ -56,7 +59,8 @@ impl Queue {
         })
     }
 
-    /// Takes stream data that its sender paces, and returns the delay of the last byte. The sender gives up at `timeout`.
+    /// Takes stream data that its sender paces, and returns the delay of the last byte. The sender
+    /// gives up at `timeout`.
     fn pace(&mut self, now: Time, bytes: usize, timeout: Duration) -> Duration {
         let burst_ends = self.advance(now);
         let time = self.transmission_time(bytes);
@@ -121,8 +125,8 @@ impl Bottlenecks {
         self.offered.get(&fault).copied().unwrap_or_default()
     }
 
-    /// Marks each link as overloaded for `hold` if it has dropped a packet, or delayed a packet by more than `delay_max`.
-    /// Returns whether an overload has begun or ended.
+    /// Marks each link as overloaded for `hold` if it has dropped a packet, or delayed a packet by
+    /// more than `delay_max`. Returns whether an overload has begun or ended.
     pub(crate) fn sample(&mut self, now: Time, delay_max: Duration, hold: Duration) -> bool {
         let mut has_changed = false;
         for link in self.links.values_mut() {
@@ -156,7 +160,8 @@ impl Bottlenecks {
         self.cross(from, to, packet, |queue| queue.push(now, packet))
     }
 
-    /// The fate of one write to a stream. A full queue drops the first packet. The sender paces any further packets.
+    /// The fate of one write to a stream. A full queue drops the first packet. The sender paces any
+    /// further packets.
     pub(crate) fn segment_fate(
         &mut self,
         now: Time,

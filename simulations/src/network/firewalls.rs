@@ -25,7 +25,8 @@ pub(crate) struct Firewall {
 #[derive(Debug, Default)]
 pub(crate) struct Firewalls {
     rules: BTreeMap<usize, Firewall>,
-    /// By host and peer: when a datagram between them last passed the host's firewall. `None` if flows are not tracked.
+    /// By host and peer: when a datagram between them last passed the host's firewall. `None` if
+    /// flows are not tracked.
     flows: Option<BTreeMap<(usize, usize), Time>>,
     /// Number of packets that each fault rejected.
     rejected: BTreeMap<usize, u64>,
@@ -49,7 +50,8 @@ impl Firewalls {
         self.rejected.get(&fault).copied().unwrap_or_default()
     }
 
-    /// A datagram between a host and a peer has passed the firewall of the host, in either direction.
+    /// A datagram between a host and a peer has passed the firewall of the host, in either
+    /// direction.
     pub(crate) fn passed(&mut self, now: Time, host: usize, peer: usize) {
         if let Some(flows) = &mut self.flows {
             flows.insert((host, peer), now);

@@ -80,7 +80,8 @@ impl Latency {
         }
     }
 
-    /// The largest latency. For an unbounded distribution, the one that is exceeded about once in 1,000 times.
+    /// The largest latency. For an unbounded distribution, the one that is exceeded about once in
+    /// 1,000 times.
     pub(crate) fn usual_max(self) -> Duration {
         match self {
             Latency::Constant(most)

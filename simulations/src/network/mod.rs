@@ -4,11 +4,12 @@
 //! delays add up. All random numbers are drawn for every datagram, whichever rules are in force. So
 //! removing a fault from a scenario changes nothing for datagrams that it did not affect.
 //!
-//! A stream opens in one round trip, or times out after ten periods (at least 5 s). Packet loss delays a stream by
-//! retransmission timeouts, which start at 200 ms and double. A process that dies resets its streams.
+//! A stream opens in one round trip, or times out after ten periods (at least 5 s). Packet loss
+//! delays a stream by retransmission timeouts, which start at 200 ms and double. A process that
+//! dies resets its streams.
 //!
-//! A `bandwidth` link counts packet headers and TCP's acknowledgements, and a long transfer keeps its queue half full.
-//! Fragmentation is not modelled.
+//! A `bandwidth` link counts packet headers and TCP's acknowledgements, and a long transfer keeps
+//! its queue half full. Fragmentation is not modelled.
 
 mod bottlenecks;
 mod fate;
@@ -133,7 +134,8 @@ impl Network {
         }
     }
 
-    /// Begins or ends the partition of a fault, and ends that of a caller. Without a fault, it replaces or ends all.
+    /// Begins or ends the partition of a fault, and ends that of a caller. Without a fault, it
+    /// replaces or ends all.
     pub(crate) fn set_sides(&mut self, sides: Option<Sides>, fault: Option<usize>) {
         self.partitions.retain(|other, _| fault.is_some() && other.is_some() && *other != fault);
         self.partitions.extend(sides.map(|sides| (fault, sides)));

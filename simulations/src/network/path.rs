@@ -6,7 +6,8 @@ use super::{Effect, Network, PACKET_HEADER_BYTES};
 use crate::checkers::link_history::LinkState;
 use crate::scenario::Protocol;
 
-/// The state of both protocols between two nodes: the worse of the two directions. It leaves out the network's own loss.
+/// The state of both protocols between two nodes: the worse of the two directions. It leaves out
+/// the network's own loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Path {
     pub(crate) udp: LinkState,

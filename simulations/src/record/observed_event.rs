@@ -153,7 +153,8 @@ pub struct ObservedEvent {
     pub reason: Option<Reason>,
     /// Whether the observer knows no other live member after it.
     pub alone: bool,
-    /// Whether the observer is a member. A non-member reaches no verdicts, and accepts the claims that it receives.
+    /// Whether the observer is a member. A non-member reaches no verdicts, and accepts the claims
+    /// that it receives.
     pub by_member: bool,
 }
 

@@ -35,8 +35,8 @@ pub struct MembershipChange {
     pub member: String,
     /// Virtual time in seconds.
     pub at_s: f64,
-    /// Number of processes of other members that ran from this moment to the end of the run. A crash
-    /// or leave counts only for those that had the process as a live member.
+    /// Number of processes of other members that ran from this moment to the end of the run. A
+    /// crash or leave counts only for those that had the process as a live member.
     pub observers: usize,
     /// Seconds until each of them knew, in ascending order. Processes that never knew are left out.
     pub known_after_s: Vec<f64>,

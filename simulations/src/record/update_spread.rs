@@ -1,8 +1,9 @@
-//! How the news of a join, a failure, a leave or a tag change travels: when each node learned it, from whom, and by
-//! which route.
+//! How the news of a join, a failure, a leave or a tag change travels: when each node learned it,
+//! from whom, and by which route.
 //!
-//! A node has learned an update when its engine reports the event. The source is the first message that the node
-//! received at that instant and that carries the update. Without such a message, the node observed it itself.
+//! A node has learned an update when its engine reports the event. The source is the first message
+//! that the node received at that instant and that carries the update. Without such a message, the
+//! node observed it itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +49,8 @@ pub(crate) struct SpreadReport {
     member: String,
     /// The node of the member.
     node: usize,
-    /// When the process started, ended or changed its tags. For a silence, when it was first declared failed.
+    /// When the process started, ended or changed its tags. For a silence, when it was first
+    /// declared failed.
     at_us: u64,
     /// The other nodes that ran at that time.
     audience: Vec<usize>,
@@ -117,7 +119,8 @@ pub(super) struct UpdateSpread {
     /// The messages that arrived at `now`. They are decoded only when needed.
     received: Vec<Received>,
     now: Time,
-    /// Hashes of the datagrams in flight that answer a table exchange. On the wire they look like gossip.
+    /// Hashes of the datagrams in flight that answer a table exchange. On the wire they look like
+    /// gossip.
     exchange_answers: BTreeSet<u64>,
 }
 
@@ -217,7 +220,8 @@ impl UpdateSpread {
         }
     }
 
-    /// The observer of `event` has this version of the subject's attributes, and so all earlier tag changes.
+    /// The observer of `event` has this version of the subject's attributes, and so all earlier tag
+    /// changes.
     pub(super) fn observe_attributes(
         &mut self,
         truth: &GroundTruth,
@@ -314,7 +318,8 @@ impl UpdateSpread {
     }
 }
 
-/// Whether a process of another member ran at `at`. Later processes get the update with their first table.
+/// Whether a process of another member ran at `at`. Later processes get the update with their first
+/// table.
 fn is_in_audience(process: &Process, subject: &Process, at: Time) -> bool {
     let runs = process.started <= at && process.ended.is_none_or(|(ended, _)| ended > at);
     runs && process.member != subject.member

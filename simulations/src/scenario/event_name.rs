@@ -1,4 +1,5 @@
-//! Event rules as a file writes them. They can name events that [`EventKind`] lacks, because that enum cannot grow.
+//! Event rules as a file writes them. They can name events that [`EventKind`] lacks, because that
+//! enum cannot grow.
 
 use headcount_swim::Event;
 use serde::de::Error;

@@ -1,6 +1,8 @@
-//! Reads a table that has the keys of a released struct, which cannot gain fields, and further keys.
+//! Reads a table that has the keys of a released struct, which cannot gain fields, and further
+//! keys.
 //!
-//! `#[serde(flatten)]` cannot read such a table, because errors would lose their lines and the list of valid keys.
+//! `#[serde(flatten)]` cannot read such a table, because errors would lose their lines and the list
+//! of valid keys.
 
 use std::fmt;
 use std::marker::PhantomData;

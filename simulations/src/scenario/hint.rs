@@ -35,7 +35,8 @@ fn missing_field(path: &str, message: &str) -> Option<String> {
     Some(format!("{message}; for example, write {key} = {value}"))
 }
 
-/// A correct line for a field. `expected` is serde's description of its type, or of the type of one of its parts.
+/// A correct line for a field. `expected` is serde's description of its type, or of the type of one
+/// of its parts.
 fn example(path: &str, expected: &str) -> Option<String> {
     let key = path.rsplit('.').next()?.split('[').next()?;
     let value = match (key, expected) {

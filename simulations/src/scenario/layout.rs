@@ -1,5 +1,5 @@
-//! The layout of a scenario file. It differs from [`Scenario`] in the tables `[engine]` and `[expect]`, which fill several
-//! fields each.
+//! The layout of a scenario file. It differs from [`Scenario`] in the tables `[engine]` and
+//! `[expect]`, which fill several fields each.
 
 use std::time::Duration;
 

@@ -62,13 +62,17 @@ pub struct Scenario {
     pub expected_to_fail: Option<String>,
     /// Whether datagrams are encrypted. Simulated streams are never encrypted.
     pub sealed: bool,
-    /// Enables leader election with this lease. The first five nodes are candidates, and the first three are voters.
+    /// Enables leader election with this lease. The first five nodes are candidates, and the first
+    /// three are voters.
     pub lease: Option<Duration>,
-    /// Whether the run checks the completeness that the detector `observers` promises for up to 100 members.
+    /// Whether the run checks the completeness that the detector `observers` promises for up to 100
+    /// members.
     pub completeness: bool,
-    /// How far the probe schedule has advanced when a process starts. By default it follows from the seed.
+    /// How far the probe schedule has advanced when a process starts. By default it follows from
+    /// the seed.
     pub(crate) probe_phase: Option<Duration>,
-    /// When the earlier faults have settled. Convergence is judged then too, and the detection time only afterwards.
+    /// When the earlier faults have settled. Convergence is judged then too, and the detection time
+    /// only afterwards.
     pub(crate) calm_from: Option<Duration>,
     /// Settings of the engines.
     pub engine: EngineSettings,
@@ -86,7 +90,8 @@ pub struct Scenario {
     pub wills: WillSettings,
     /// What is expected.
     pub expect: Expect,
-    /// Whether the run checks that no node raises an alarm before the first fault. In a file, this is `expect.no_alarms`.
+    /// Whether the run checks that no node raises an alarm before the first fault. In a file, this
+    /// is `expect.no_alarms`.
     pub(crate) no_alarms: bool,
     /// Whether a failure of a running member fails the run even if a fault excuses it.
     pub(crate) no_running_member_fails: bool,
@@ -402,13 +407,15 @@ impl Scenario {
         format!("headcount sim run {file} --seed {seed}{settings}")
     }
 
-    /// When each fault begins and ends, by its number. A run numbers the extra faults after the others.
+    /// When each fault begins and ends, by its number. A run numbers the extra faults after the
+    /// others.
     pub(crate) fn fault_times(&self) -> impl Iterator<Item = (Duration, Option<Duration>)> {
         let times = self.faults.iter().map(|fault| (fault.at(), fault.until()));
         times.chain(self.extra_faults.iter().map(|fault| (fault.at, fault.until)))
     }
 
-    /// When the first fault begins. The latency between sites counts only if there is no other fault.
+    /// When the first fault begins. The latency between sites counts only if there is no other
+    /// fault.
     pub(crate) fn first_fault(&self) -> Option<Duration> {
         let extra = self.extra_faults.iter().filter(|fault| !fault.is_topology());
         let starts = self.faults.iter().map(Fault::at).chain(extra.map(|fault| fault.at));

@@ -16,7 +16,8 @@ use crate::scenario::{Scenario, ScenarioError, fault, hint};
 /// Largest scenario file. Parsing can take a hundred times as much memory.
 const FILE_MIB_MAX: u64 = 4;
 
-/// The most tokens that can open a table or an array. Two bytes of text can make a table, which takes 1 KiB of memory.
+/// The most tokens that can open a table or an array. Two bytes of text can make a table, which
+/// takes 1 KiB of memory.
 const OPENERS_MAX: usize = 350_000;
 
 impl Scenario {
@@ -126,7 +127,8 @@ fn invalid_fault(text: &str) -> Option<ScenarioError> {
     })
 }
 
-/// Converts an error of the TOML parser. If it is not about a value, the key on its line becomes the field.
+/// Converts an error of the TOML parser. If it is not about a value, the key on its line becomes
+/// the field.
 fn unreadable(text: &str, error: &toml::de::Error) -> ScenarioError {
     let line = error.span().map(|span| line_at(text, span.start));
     let source = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
@@ -143,7 +145,8 @@ fn unreadable(text: &str, error: &toml::de::Error) -> ScenarioError {
     ScenarioError { file: None, line, field, problem }
 }
 
-/// The path from `value` to its innermost part with this span, such as `.expect.events[0]`. The parser limits the depth.
+/// The path from `value` to its innermost part with this span, such as `.expect.events[0]`. The
+/// parser limits the depth.
 fn path_to(value: &Spanned<DeValue<'_>>, span: &Range<usize>) -> Option<String> {
     let inner = match value.get_ref() {
         DeValue::Table(table) => table.iter().find_map(|(key, value)| {

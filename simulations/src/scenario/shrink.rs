@@ -202,7 +202,8 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
         let mut worked = false;
         let keys = self.table.get(part).and_then(Value::as_table).map(|table| table.keys());
         let keys: Vec<String> = keys.into_iter().flatten().cloned().collect();
-        // The gossip mode selects the protocol under test, so it stays. So does the meaning of event rules.
+        // The gossip mode selects the protocol under test, so it stays. So does the meaning of
+        // event rules.
         for key in keys.into_iter().filter(|key| key != "gossip" && key != "count_all_processes") {
             worked |= self.attempt(&format!("without {part}.{key}"), |table| {
                 table.get_mut(part)?.as_table_mut()?.remove(&key).map(|_| ())

@@ -7,12 +7,14 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::write::is_default;
 use crate::util::duration;
 
-/// Settings of fast crash detection (wills). If it is disabled, only the failure detector finds crashes.
+/// Settings of fast crash detection (wills). If it is disabled, only the failure detector finds
+/// crashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct WillSettings {
-    /// Enables fast crash detection. A crash that is not silent closes the crash-notification connections cleanly.
+    /// Enables fast crash detection. A crash that is not silent closes the crash-notification
+    /// connections cleanly.
     pub enabled: bool,
     /// When crash-notification connections close cleanly although their processes still run.
     #[serde(skip_serializing_if = "is_default")]
@@ -29,8 +31,8 @@ pub struct HangUp {
     pub at: Duration,
     /// The nodes, by label.
     pub nodes: Vec<String>,
-    /// How long the proxy then refuses datagrams and port probes, as a UDP and TCP proxy does while it restarts.
-    /// Default 0.
+    /// How long the proxy then refuses datagrams and port probes, as a UDP and TCP proxy does while
+    /// it restarts. Default 0.
     #[serde(default, with = "duration", skip_serializing_if = "is_default")]
     pub down: Duration,
 }

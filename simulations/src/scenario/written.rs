@@ -1,7 +1,8 @@
-//! How a scenario was written, so that errors and settings refer to the file and not to the Rust types.
+//! How a scenario was written, so that errors and settings refer to the file and not to the Rust
+//! types.
 //!
-//! A file may list all kinds of faults under `[[faults]]`. Those that [`Fault`](super::Fault) lacks move to the end of
-//! `extra_faults` when the file is read.
+//! A file may list all kinds of faults under `[[faults]]`. Those that [`Fault`](super::Fault) lacks
+//! move to the end of `extra_faults` when the file is read.
 
 use serde::Deserialize;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer, Error, ValueDeserializer};

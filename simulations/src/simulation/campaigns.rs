@@ -1,7 +1,7 @@
 //! Leader election for one group: candidates, and the voters that grant the lease (the seat).
 //!
-//! Both follow the rules of `headcount-lead`. The consensus of the voters is a model: a term has one leader, and an entry
-//! is in the log as soon as a second voter has it.
+//! Both follow the rules of `headcount-lead`. The consensus of the voters is a model: a term has
+//! one leader, and an entry is in the log as soon as a second voter has it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +27,8 @@ const STEP: Duration = Duration::from_millis(50);
 /// Time between two heartbeats of the Raft leader.
 const HEARTBEAT: Duration = Duration::from_millis(200);
 
-/// The first voter starts an election after this long without a Raft leader. The n-th voter waits n times as long.
+/// The first voter starts an election after this long without a Raft leader. The n-th voter waits n
+/// times as long.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// A voter that has heard from a Raft leader within this time refuses to vote.
@@ -64,7 +65,8 @@ pub(crate) struct Seats {
 struct Voter {
     /// Survives a restart.
     term: u64,
-    /// When the voter last heard from a Raft leader, or received a claim as the leader, by its own clock.
+    /// When the voter last heard from a Raft leader, or received a claim as the leader, by its own
+    /// clock.
     heard: Time,
     /// When the voter last started an election.
     last_election: Time,
@@ -308,7 +310,8 @@ impl Seats {
         }
     }
 
-    /// Passes an answer to a candidate. If the candidate then leads, checks that no other candidate does.
+    /// Passes an answer to a candidate. If the candidate then leads, checks that no other candidate
+    /// does.
     fn answer(
         &mut self,
         world: &mut World,

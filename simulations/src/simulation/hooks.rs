@@ -1,4 +1,5 @@
-//! Hooks through which the experiments of feature `lab` observe a run. They do nothing without the feature.
+//! Hooks through which the experiments of feature `lab` observe a run. They do nothing without the
+//! feature.
 
 #[cfg(feature = "lab")]
 pub(crate) use crate::experiments::hooks::Hooks;

@@ -1,6 +1,7 @@
 //! The keys of members: a store beside each engine, and its requests.
 //!
-//! A request takes a connection of its own. The network decides when it and its reply arrive, or that they never do.
+//! A request takes a connection of its own. The network decides when it and its reply arrive, or
+//! that they never do.
 
 use std::time::Duration;
 
@@ -55,7 +56,8 @@ impl Stores {
         }
     }
 
-    /// Passes messages between the store of a node and its engine. Returns whether the engine has something to send.
+    /// Passes messages between the store of a node and its engine. Returns whether the engine has
+    /// something to send.
     pub(crate) fn drive(&mut self, world: &mut World, node: usize) -> bool {
         let now = world.now;
         let Some(running) = world.nodes[node].running.as_mut() else { return false };

@@ -15,7 +15,8 @@ use crate::util::random::Random;
 pub(crate) const BALANCER: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), PORT);
 
-/// A sidecar has one connection for each peer. Its port is the last two bytes of that peer's address.
+/// A sidecar has one connection for each peer. Its port is the last two bytes of that peer's
+/// address.
 const SIDECAR: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 6));
 
 const MAPPED_PORT: u16 = 17_946;
@@ -102,7 +103,8 @@ impl Translations {
         }
     }
 
-    /// The advertised address at which a packet to `to` arrives. `to` itself if nothing translates it.
+    /// The advertised address at which a packet to `to` arrives. `to` itself if nothing translates
+    /// it.
     pub(crate) fn destination(
         &mut self,
         now: Time,
@@ -118,7 +120,8 @@ impl Translations {
         if to == BALANCER {
             return self.balance(now, nodes, from, by).map_or(to, |node| nodes[node].address);
         }
-        // A reply takes the connection of its request, as in the TCP-only transport. A new stream cannot.
+        // A reply takes the connection of its request, as in the TCP-only transport. A new stream
+        // cannot.
         if to.ip() == SIDECAR && by == Protocol::Udp {
             let [high, low] = to.port().to_be_bytes();
             return SocketAddr::from(([FIRST_NETWORK, 0, high, low], PORT));

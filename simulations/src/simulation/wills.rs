@@ -1,4 +1,5 @@
-//! Fast crash detection (wills): crash-notification connections, and the port probes after a connection closes.
+//! Fast crash detection (wills): crash-notification connections, and the port probes after a
+//! connection closes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,7 +13,8 @@ use crate::scenario::nodes_of;
 use crate::simulation::action::{Action, WillEnd, WillInput};
 use crate::simulation::world::{DEADLINE, World};
 
-/// The ends of all connections. Each maps to the opposite end once the watcher has accepted the will.
+/// The ends of all connections. Each maps to the opposite end once the watcher has accepted the
+/// will.
 #[derive(Debug, Default)]
 pub(crate) struct Wills(BTreeMap<WillEnd, Option<WillEnd>>);
 
@@ -137,7 +139,8 @@ fn end_stream(world: &mut World, from: usize, end: WillEnd, in_order: bool) {
     send(world, after.unwrap_or(DEADLINE), end.node, WillInput::Ended { end, in_order });
 }
 
-/// A datagram and then a stream go to the host, and their refusals come back. `None` if any of them does not.
+/// A datagram and then a stream go to the host, and their refusals come back. `None` if any of them
+/// does not.
 fn probe_ports(world: &mut World, end: WillEnd, to: SocketAddr) -> Option<()> {
     let owner = world.owner_of(to)?;
     let host = &world.nodes[owner];

@@ -75,8 +75,9 @@ impl World {
         }
     }
 
-    /// How far the probe schedule has advanced when a process starts. Without this shift, a fault at a given time
-    /// would meet each member at the same point between two probes, whatever the seed.
+    /// How far the probe schedule has advanced when a process starts. Without this shift, a fault
+    /// at a given time would meet each member at the same point between two probes, whatever the
+    /// seed.
     pub(crate) fn probe_phase(&self) -> Duration {
         let share = fraction(derive(self.seed, "probe phase", 0));
         self.scenario.probe_phase.unwrap_or((self.config.period * PROBE_CYCLE).mul_f64(share))
@@ -98,7 +99,8 @@ impl World {
         self.translations.destination(self.now, (&self.nodes, &self.addresses), node, to, by)
     }
 
-    /// Whether the network or a firewall refuses a new stream. A host without power has no firewall.
+    /// Whether the network or a firewall refuses a new stream. A host without power has no
+    /// firewall.
     pub(crate) fn refuses_stream(&mut self, from: usize, to: usize) -> bool {
         self.network.refuses_stream(from, to)
             || (!self.nodes[to].silent && self.network.firewalls.rejects(to, Protocol::Tcp, false))

@@ -24,7 +24,8 @@ pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
     // Keys are compared after five seconds of equal views.
     scenario.duration = at + config.detection_time * FAILED_AFTER + Duration::from_secs(5);
     if scenario.network.loss == 0.0 {
-        // Without loss, the manual gives 1.2 D. From round trips of D/25, nodes verify a failure for up to 3 T.
+        // Without loss, the manual gives 1.2 D. From round trips of D/25, nodes verify a failure
+        // for up to 3 T.
         let verifies = scenario.network.latency.usual_max() * 2 >= config.detection_time / 25;
         let verification = if verifies { config.period * 3 } else { Duration::ZERO };
         scenario.expect.detect_within = Some(config.detection_time * 6 / 5 + verification);

@@ -1,4 +1,5 @@
-//! A partial partition: the nodes form groups, and a random set of the links between the groups is cut.
+//! A partial partition: the nodes form groups, and a random set of the links between the groups is
+//! cut.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ pub(super) fn is_drawn_by(seed: u64) -> bool {
     seed % 12 == 8 || seed % 12 == 11
 }
 
-/// The cuts last for at least 40 s, which is enough for a link test. In a third of the scenarios they are one-way.
+/// The cuts last for at least 40 s, which is enough for a link test. In a third of the scenarios
+/// they are one-way.
 pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
     let nodes = scenario.nodes;
     let groups = scenario.nodes.min(GROUPS_MAX);

@@ -1,9 +1,10 @@
 //! The faults that a scenario may draw.
 
-/// Pairs of a weight and a TOML template for [`super::generator`]. A template has one fault, or several related faults.
+/// Pairs of a weight and a TOML template for [`super::generator`]. A template has one fault, or
+/// several related faults.
 ///
-/// Faults of all links are mild, so that every healthy member can still answer in time. Otherwise the checkers could
-/// not tell which members should be declared failed.
+/// Faults of all links are mild, so that every healthy member can still answer in time. Otherwise
+/// the checkers could not tell which members should be declared failed.
 pub(super) const FAULTS: &[(usize, &str)] = &[
     // Processes.
     (1, "{ kind = 'crash', at = $at, nodes = $few }"),
@@ -105,7 +106,8 @@ pub(super) const FAULTS: &[(usize, &str)] = &[
     ),
 ];
 
-/// The faults of `extra_faults`. Those that translate addresses are part of the set-up, and begin with the run.
+/// The faults of `extra_faults`. Those that translate addresses are part of the set-up, and begin
+/// with the run.
 pub(super) const EXTRA_FAULTS: &[(usize, &str)] = &[
     (5, "{ kind = '<port_mapping|second_address|sidecar>', at = '0s'<|, nodes = $many> }"),
     (1, "{ kind = '<port_mapping|second_address>', at = $at, until = $until, nodes = $few }"),

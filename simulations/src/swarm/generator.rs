@@ -1,11 +1,12 @@
 //! Fills in the placeholders of a scenario template at random.
 //!
-//! `<a|b>` becomes `a` or `b`. A word after a dollar sign becomes a time, a list of nodes or a number.
+//! `<a|b>` becomes `a` or `b`. A word after a dollar sign becomes a time, a list of nodes or a
+//! number.
 
 use crate::util::random::Random;
 
-/// Delays between two related faults, in milliseconds. Most rare states of a node last for one of these times, or begin
-/// that long after a fault.
+/// Delays between two related faults, in milliseconds. Most rare states of a node last for one of
+/// these times, or begin that long after a fault.
 const DELAYS_MS: [usize; 9] = [1, 30, 200, 700, 1_500, 3_000, 6_000, 12_000, 25_000];
 
 pub(super) struct Generator {
@@ -27,8 +28,8 @@ impl Generator {
         Generator { random, nodes: self.nodes, earlier: self.earlier.clone() }
     }
 
-    /// Draws the number of nodes. Small clusters run fast, and expose most bugs. A fifth of the clusters have more than
-    /// 33 nodes, because these accept verdicts by different rules.
+    /// Draws the number of nodes. Small clusters run fast, and expose most bugs. A fifth of the
+    /// clusters have more than 33 nodes, because these accept verdicts by different rules.
     pub(super) fn nodes(&mut self) -> usize {
         self.nodes = match self.below(200) {
             0..=119 => 2 + self.below(6),
@@ -58,8 +59,8 @@ impl Generator {
 
     /// Fills in a fault between `from` and `end`, in milliseconds.
     ///
-    /// Most faults begin soon after an earlier fault began or ended, and affect the same nodes, so that they test
-    /// short-lived states.
+    /// Most faults begin soon after an earlier fault began or ended, and affect the same nodes, so
+    /// that they test short-lived states.
     pub(super) fn fault(&mut self, text: &str, from: usize, end: usize) -> String {
         let anywhere = from + self.below(end - from);
         let related = self.below(4) > 0;

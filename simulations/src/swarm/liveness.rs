@@ -1,4 +1,5 @@
-//! The liveness phase: network faults last, a member crashes, and the faults end only when its detection is judged.
+//! The liveness phase: network faults last, a member crashes, and the faults end only when its
+//! detection is judged.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
     }
     scenario.faults.iter_mut().filter_map(end_of_network_fault).for_each(|until| *until = None);
     for fault in &mut scenario.extra_faults {
-        // If all firewalls rejected everything permanently, the checkers could not tell which members should fail.
+        // If all firewalls rejected everything permanently, the checkers could not tell which
+        // members should fail.
         let isolates_all = fault.kind == ExtraFaultKind::Reject && fault.protocol.is_none();
         if !(isolates_all && fault.affects_all()) {
             fault.until = None;
@@ -50,7 +52,8 @@ pub(super) fn heal(scenario: &mut Scenario) {
     scenario.duration += Duration::from_secs(SETTLING_S as u64);
 }
 
-/// From shortly before the crash to the end of the phase, some or all members stall briefly, again and again.
+/// From shortly before the crash to the end of the phase, some or all members stall briefly, again
+/// and again.
 fn add_stalls(scenario: &mut Scenario, generator: &mut Generator, crash: Duration) {
     let config = scenario.engine.config();
     let frozen = (config.detection_time - config.period) * (1 + generator.below(100) as u32) / 100;

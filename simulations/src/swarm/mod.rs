@@ -2,14 +2,15 @@
 //!
 //! They all expect the same: some time after the last fault all views are equal, no member is
 //! declared failed that runs and is reachable, at most one side has a majority, and traffic stays
-//! within bounds. Every third seed has a liveness phase: a member crashes while the network faults last. Every sixth
-//! seed has repeated outages of one node or several, and every twelfth ends with a partition that heals for one protocol
-//! only. Every sixth seed has a partial partition, and every 24th a link with a limited rate. Most seeds end with a calm
-//! phase, in which a host dies.
+//! within bounds. Every third seed has a liveness phase: a member crashes while the network faults
+//! last. Every sixth seed has repeated outages of one node or several, and every twelfth ends with
+//! a partition that heals for one protocol only. Every sixth seed has a partial partition, and
+//! every 24th a link with a limited rate. Most seeds end with a calm phase, in which a host dies.
 //!
-//! Each seed generates a scenario with 2 to 200 nodes, random settings, and up to twelve overlapping faults within 75 s.
-//! The scenario must also pass the checks that always run, raise no alarm before its first fault, and keep the failure
-//! detector's guarantees. `headcount sim swarm --out` shrinks each failing scenario, and saves it as a regression test.
+//! Each seed generates a scenario with 2 to 200 nodes, random settings, and up to twelve
+//! overlapping faults within 75 s. The scenario must also pass the checks that always run, raise no
+//! alarm before its first fault, and keep the failure detector's guarantees.
+//! `headcount sim swarm --out` shrinks each failing scenario, and saves it as a regression test.
 
 mod bandwidth;
 mod calm;
@@ -44,14 +45,16 @@ const CONVERGED_S: usize = 90;
 /// The run goes on for this many seconds after those faults.
 const SETTLING_S: usize = CONVERGED_S + 10;
 
-/// A node whose subjects are all silent pings this many members in a period. See `WIDE_SEARCH` in the engine, and the
-/// limits in `docs/detection.md`.
+/// A node whose subjects are all silent pings this many members in a period. See `WIDE_SEARCH` in
+/// the engine, and the limits in `docs/detection.md`.
 const WIDE_SEARCH: usize = 64;
 
-/// Larger clusters get no short detection times and no table rounds, and at most this many nodes write keys.
+/// Larger clusters get no short detection times and no table rounds, and at most this many nodes
+/// write keys.
 const SMALL_MAX: usize = 20;
 
-/// The settings, as a TOML template for [`generator`]. The detection time is at least five round trips.
+/// The settings, as a TOML template for [`generator`]. The detection time is at least five round
+/// trips.
 const SETTINGS: &str = "
 start.seeds = <1|$nodes|$nodes>
 <start.known = true|start.interval = '<50ms|400ms>'|>
@@ -65,7 +68,8 @@ engine.datagram_budget = <1400|1400|1000>
 expect.allows_back_off = true
 ";
 
-/// Draws the scenario of a seed. It is composed as TOML, so it has the defaults and checks of a file.
+/// Draws the scenario of a seed. It is composed as TOML, so it has the defaults and checks of a
+/// file.
 ///
 /// # Errors
 /// The scenario is invalid. That is a bug of this function.
@@ -176,8 +180,8 @@ fn shorten_reloads(scenario: &mut Scenario) {
     }
 }
 
-/// Enables fast crash detection in most scenarios. Proxies close its connections at the worst time: just after a fault
-/// has begun.
+/// Enables fast crash detection in most scenarios. Proxies close its connections at the worst time:
+/// just after a fault has begun.
 fn add_wills(scenario: &mut Scenario, generator: &mut Generator) {
     scenario.wills.enabled = generator.below(5) > 0;
     if !scenario.wills.enabled {
@@ -205,9 +209,9 @@ fn preserves_membership(fault: &Fault) -> bool {
     }
 }
 
-/// Bounds the traffic while faults last. If the membership may change, only probes are bounded: by the rate of a node
-/// that tests the links to all eight subjects, with two pings a period each. In a large cluster, a wide search sends
-/// more.
+/// Bounds the traffic while faults last. If the membership may change, only probes are bounded: by
+/// the rate of a node that tests the links to all eight subjects, with two pings a period each. In
+/// a large cluster, a wide search sends more.
 fn bound_traffic(scenario: &mut Scenario) {
     let all_started = scenario.start.interval * scenario.nodes as u32;
     let causes_no_updates =
@@ -256,8 +260,8 @@ fn choose_lease(scenario: &Scenario, drawn: usize) -> Option<Duration> {
     lease.map(|seconds| Duration::from_secs(*seconds))
 }
 
-/// Gives all nodes working seeds after the faults, if some may have none, because convergence requires a seed. Returns
-/// whether nodes may have wrong seeds until then.
+/// Gives all nodes working seeds after the faults, if some may have none, because convergence
+/// requires a seed. Returns whether nodes may have wrong seeds until then.
 fn restore_seeds(scenario: &mut Scenario) -> bool {
     let invalidates_seeds = |fault: &Fault| match fault {
         Fault::Seeds(_) => true,
@@ -313,7 +317,8 @@ fn choose_electorate(scenario: &mut Scenario, drawn: usize) {
     }
 }
 
-/// The failed checks of a run. Leaves out `faults_struck`, because a random fault may affect no node.
+/// The failed checks of a run. Leaves out `faults_struck`, because a random fault may affect no
+/// node.
 pub fn failed_checks(report: &Report) -> impl Iterator<Item = &Check> {
     report.checks.iter().filter(|check| !check.pass && check.name != "faults_struck")
 }

@@ -1,4 +1,5 @@
-//! Late faults that test rejoining: repeated outages, and partitions that heal for one protocol only.
+//! Late faults that test rejoining: repeated outages, and partitions that heal for one protocol
+//! only.
 
 use std::time::Duration;
 
@@ -8,11 +9,12 @@ use crate::scenario::{
     BlockFault, Direction, Fault, FreezeFault, PartitionFault, Protocol, Scenario, Targets,
 };
 
-/// Only up to this many nodes get a partition that heals for streams alone, because the run then lasts long.
+/// Only up to this many nodes get a partition that heals for streams alone, because the run then
+/// lasts long.
 const TUNNELED_NODES_MAX: usize = 20;
 
-/// After the other faults, one node has two to five outages. In a third of the scenarios several nodes have them together.
-/// The run gets longer by their time.
+/// After the other faults, one node has two to five outages. In a third of the scenarios several
+/// nodes have them together. The run gets longer by their time.
 pub(super) fn repeat(scenario: &mut Scenario, generator: &mut Generator, after: Duration) {
     let tenth = scenario.engine.config().detection_time / 10;
     let first = generator.below(scenario.nodes);

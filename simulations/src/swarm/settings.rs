@@ -7,10 +7,12 @@ use headcount_swim::Detector;
 use crate::scenario::Scenario;
 use crate::util::random::Random;
 
-/// One of this many scenarios with the detector `observers` varies the settings. The defaults matter most.
+/// One of this many scenarios with the detector `observers` varies the settings. The defaults
+/// matter most.
 const VARIED_ONE_IN: usize = 4;
 
-/// Gives each setting one of two other values in half of the cases. The draws have their own random sequence.
+/// Gives each setting one of two other values in half of the cases. The draws have their own random
+/// sequence.
 pub(super) fn vary(scenario: &mut Scenario, seed: u64) {
     let mut random = Random::new(seed, "swarm settings");
     let engine = &mut scenario.engine;
@@ -69,7 +71,8 @@ mod tests {
         ("check_age", NO_KEY),
     ];
 
-    /// The fields of a struct with their values, from its debug output, so that a new field shows up here.
+    /// The fields of a struct with their values, from its debug output, so that a new field shows
+    /// up here.
     fn fields(value: impl std::fmt::Debug) -> BTreeMap<String, String> {
         let text = format!("{value:#?}").replace("\n     ", "");
         let fields = text.lines().filter_map(|line| line.trim().split_once(": "));

@@ -16,7 +16,8 @@ const UNITS: [(&str, f64); 6] =
 /// The longest valid duration: 10,000 days.
 const MOST_MICROS: f64 = 8.64e14;
 
-/// Parses a number with a unit, or whatever the flags of the program take, and rounds it to microseconds.
+/// Parses a number with a unit, or whatever the flags of the program take, and rounds it to
+/// microseconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let micros = micros_of_one_unit(text).or_else(|| micros_of_flag(text)).ok_or_else(|| {
         format!(
@@ -42,7 +43,8 @@ fn micros_of_flag(text: &str) -> Option<f64> {
     Some(parsed.ok()?.as_nanos() as f64 / 1e3)
 }
 
-/// Formats a duration in the largest unit that keeps it a whole number. Many microseconds become a decimal fraction.
+/// Formats a duration in the largest unit that keeps it a whole number. Many microseconds become a
+/// decimal fraction.
 pub(crate) fn show(duration: Duration) -> String {
     let micros = duration.as_micros();
     let whole = |(_, length): &&(&str, f64)| micros.is_multiple_of(*length as u128);

@@ -2,8 +2,8 @@
 
 use hashbrown::HashTable;
 
-/// Ids are hashes or random already, so each is its own hash. The map cannot be iterated, so its order
-/// has no effect.
+/// Ids are hashes or random already, so each is its own hash. The map cannot be iterated, so its
+/// order has no effect.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IdMap(HashTable<(u64, usize)>);
 

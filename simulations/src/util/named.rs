@@ -1,5 +1,5 @@
-//! Reads a value that has one of a few names. Every error lists the names, and their words may be joined as tables
-//! and commands do: `not_serving`, `not serving` or `not-serving`.
+//! Reads a value that has one of a few names. Every error lists the names, and their words may be
+//! joined as tables and commands do: `not_serving`, `not serving` or `not-serving`.
 
 use std::fmt;
 

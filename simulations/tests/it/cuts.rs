@@ -1,4 +1,5 @@
-//! Every way to cut the links of a small cluster. The nodes' events are judged directly, so no checker can excuse them.
+//! Every way to cut the links of a small cluster. The nodes' events are judged directly, so no
+//! checker can excuse them.
 
 use std::collections::BTreeSet;
 
@@ -108,7 +109,8 @@ impl Case {
         faults
     }
 
-    /// Allows only what `docs/detection.md` lists as limits. The simulator's checks still judge each verdict.
+    /// Allows only what `docs/detection.md` lists as limits. The simulator's checks still judge
+    /// each verdict.
     #[cfg(feature = "release-tests")]
     fn assert_guarantees(&self) {
         let neighbors =
@@ -181,7 +183,8 @@ fn no_cut_among_five_members_removes_a_connected_member() {
     (0..1 << 10).step_by(step).for_each(|mask| Case::two_way(5, mask).assert_right("", &[]));
 }
 
-/// In the chain n0, n1, n3, n4, n2, gossip alone brings a suspicion too late in about one run of a hundred.
+/// In the chain n0, n1, n3, n4, n2, gossip alone brings a suspicion too late in about one run of a
+/// hundred.
 #[test]
 fn the_members_of_a_chain_refute_in_time() {
     let seeds = if cfg!(feature = "release-tests") { 200..600 } else { 223..224 };

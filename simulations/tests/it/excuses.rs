@@ -1,4 +1,5 @@
-//! Only a harmful fault exempts a node from a check, and each result counts the checked and the exempt nodes.
+//! Only a harmful fault exempts a node from a check, and each result counts the checked and the
+//! exempt nodes.
 
 use headcount_sim::{Report, Scenario};
 

@@ -1,4 +1,5 @@
-//! The effect of each extra fault on packets, and the validation of scenario files with such faults.
+//! The effect of each extra fault on packets, and the validation of scenario files with such
+//! faults.
 
 use headcount_sim::{Limits, Scenario, Selection, Simulation, shrink};
 

@@ -105,7 +105,8 @@ fn partitions_and_isolation_have_their_own_causes() {
 
 #[test]
 fn a_slow_member_is_degrading_until_it_recovers() {
-    // The delay is close to the threshold, so some seeds give no warning. A much slower member would fail.
+    // The delay is close to the threshold, so some seeds give no warning. A much slower member
+    // would fail.
     let warned = (1..=20).filter(|seed| warns_of_slow_member(*seed)).count();
     assert!(warned > 10, "only {warned} of 20 runs have a warning");
 }

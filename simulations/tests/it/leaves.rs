@@ -6,7 +6,8 @@ use headcount_sim::{Fault, Scenario, Simulation, Targets};
 
 use crate::common::SEC;
 
-/// `old` members leave at once, this long after a newcomer has started. Returns the number of failure events.
+/// `old` members leave at once, this long after a newcomer has started. Returns the number of
+/// failure events.
 fn failures(old: usize, after: Duration, seed: u64) -> f64 {
     let all = format!("n0-n{}", old - 1);
     let scenario = Scenario::new("redeployment", old, 40 * SEC)

@@ -41,7 +41,8 @@ fn many() -> usize {
     headcount_tiers::runs(10, 80) as usize
 }
 
-/// Runs the first `many` scenarios from seed `first` on that define a quorum. Returns their metrics.
+/// Runs the first `many` scenarios from seed `first` on that define a quorum. Returns their
+/// metrics.
 fn run(first: u64, many: usize, detector: Detector) -> Counts {
     let settings = [format!("engine.detector={}", detector.as_str())];
     let drawn = (first..).map(|seed| {
@@ -60,8 +61,9 @@ fn run(first: u64, many: usize, detector: Detector) -> Counts {
     counts
 }
 
-/// Asserts that the runs exercised the checks: partitions, majorities during them, and majorities required beside
-/// impaired and cut-off nodes. With up to ten scenarios, each count only has to be above zero.
+/// Asserts that the runs exercised the checks: partitions, majorities during them, and majorities
+/// required beside impaired and cut-off nodes. With up to ten scenarios, each count only has to be
+/// above zero.
 fn assert_checks_exercised(counts: &Counts, scenarios: usize) {
     let scenarios = if scenarios > 10 { scenarios as f64 } else { 0.0 };
     for (name, least) in [
@@ -145,8 +147,8 @@ fn cost(nodes: usize, voters: usize, detector: Detector) -> (f64, f64) {
     ((all_bytes - bytes) / node_seconds, (all_pings - pings) / node_seconds)
 }
 
-/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost -- --nocapture` prints the traffic that
-/// voters cause.
+/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost --
+/// --nocapture` prints the traffic that voters cause.
 #[test]
 fn the_cost_is_proportional_to_the_voters() {
     println!("| members | voters | observers | lifeguard | swim |");

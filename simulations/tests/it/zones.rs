@@ -1,5 +1,5 @@
-//! Lossy zones, and the cuts between zones that real networks have. The nodes' views and events are judged directly, so no
-//! checker can excuse them.
+//! Lossy zones, and the cuts between zones that real networks have. The nodes' views and events are
+//! judged directly, so no checker can excuse them.
 
 use std::collections::BTreeSet;
 
@@ -235,7 +235,8 @@ fn a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time() {
     let faults =
         cut_faults(&cuts("zones", 30), 20, 80) + "{ kind = 'loss', at = '80s', rate = 0.1 }";
     let avoided: usize = (1..=4).map(|seed| Run::new(30, &faults, seed).avoided_at(85).len()).sum();
-    // A fifth of the pings get no ack, so waiting for the next regular ping would leave over a tenth of the links.
+    // A fifth of the pings get no ack, so waiting for the next regular ping would leave over a
+    // tenth of the links.
     assert!(avoided * 10 < 4 * broken_links(&cuts("zones", 30)).len(), "{avoided}");
 }
 

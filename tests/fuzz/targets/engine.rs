@@ -1,6 +1,8 @@
-//! After any sequence of datagrams, an engine's timers advance, and it sends only valid datagrams within its budget.
+//! After any sequence of datagrams, an engine's timers advance, and it sends only valid datagrams
+//! within its budget.
 //!
-//! The input has steps between separators. A step is one byte for the time that passes first, and a payload.
+//! The input has steps between separators. A step is one byte for the time that passes first, and a
+//! payload.
 
 #![no_main]
 

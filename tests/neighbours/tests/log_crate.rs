@@ -1,4 +1,5 @@
-//! An application that uses the `log` crate. A logger is global, so this test has a binary of its own.
+//! An application that uses the `log` crate. A logger is global, so this test has a binary of its
+//! own.
 
 use std::fs;
 use std::time::Duration;

@@ -15,7 +15,8 @@ use crate::process::signal;
 use crate::running::Running;
 use crate::usage::Usage;
 
-/// A running agent. Dropping it kills the process without a leave, and prints its log if the test failed.
+/// A running agent. Dropping it kills the process without a leave, and prints its log if the test
+/// failed.
 #[derive(Debug)]
 pub struct Agent {
     /// The process.

@@ -75,7 +75,8 @@ impl Agent {
         metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).expect("a counter")
     }
 
-    /// Waits until each agent has sent this many further probes. An agent sends about one per period.
+    /// Waits until each agent has sent this many further probes. An agent sends about one per
+    /// period.
     pub fn await_probes(agents: &[Agent], count: usize) {
         let goals: Vec<usize> = agents.iter().map(|it| it.counter("probes") + count).collect();
         eventually("the agents have probed", || {

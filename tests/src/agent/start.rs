@@ -20,8 +20,8 @@ const START_TIME: Duration = Duration::from_secs(90);
 const FREE_PORT: &str = "127.0.0.1:0";
 
 impl Agent {
-    /// Starts an agent on free loopback ports, in the test's [`cluster_name`], and with a period of 100 ms. The flags
-    /// replace these defaults.
+    /// Starts an agent on free loopback ports, in the test's [`cluster_name`], and with a period of
+    /// 100 ms. The flags replace these defaults.
     pub fn start(name: &str, flags: &[&str]) -> Agent {
         Agent::start_with_variables(&[], name, flags)
     }
@@ -36,7 +36,8 @@ impl Agent {
         Agent::launch(name, quick_command(&[("RUST_LOG", filter)], name, flags), Some(stderr))
     }
 
-    /// Starts an agent that joins through `seeds`, with a period of 200 ms and the longest detection time for it.
+    /// Starts an agent that joins through `seeds`, with a period of 200 ms and the longest
+    /// detection time for it.
     pub fn join(name: &str, seeds: &[&str]) -> Agent {
         Agent::start_with(name, seeds, &["--period", "200ms", "--detection-time", "6s"])
     }

@@ -1,6 +1,7 @@
 //! What each network consists of. `docs/networking.md` has the same settings as recipes.
 //!
-//! In every text, `$N` is the number of the host, from 1. Its interface `eth0` is on a switch with the others.
+//! In every text, `$N` is the number of the host, from 1. Its interface `eth0` is on a switch with
+//! the others.
 
 /// A network, and the settings of an agent on it.
 #[derive(Debug)]

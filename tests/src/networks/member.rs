@@ -19,12 +19,14 @@ pub fn new_key() -> String {
     line.split_whitespace().next().expect("a key").to_owned()
 }
 
-/// The names that a process has reported as failed, each with the time at which the report was read.
+/// The names that a process has reported as failed, each with the time at which the report was
+/// read.
 #[derive(Clone, Debug, Default)]
 pub struct Failures(Arc<Mutex<Vec<(Instant, String)>>>);
 
 impl Failures {
-    /// Reads a process's output until it ends. `failed` finds the name in a line that reports a failure.
+    /// Reads a process's output until it ends. `failed` finds the name in a line that reports a
+    /// failure.
     pub fn read(
         output: impl Read + Send + 'static,
         failed: fn(&str) -> Option<String>,

@@ -86,8 +86,8 @@ impl Site {
         self.switch.shell("nft delete table bridge partition");
     }
 
-    /// Balances these hosts' traffic to the seed of [`BALANCED_SEED`](super::BALANCED_SEED) over the same hosts,
-    /// round-robin.
+    /// Balances these hosts' traffic to the seed of [`BALANCED_SEED`](super::BALANCED_SEED) over
+    /// the same hosts, round-robin.
     pub fn balance(&self, hosts: &[usize]) {
         let backend = |(turn, number)| format!("{turn} : 10.99.0.{number}");
         let backends: Vec<String> = hosts.iter().enumerate().map(backend).collect();

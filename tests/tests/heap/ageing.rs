@@ -1,7 +1,7 @@
 //! Ages an encrypted cluster of whole nodes in virtual time, and compares it with its fresh state.
 //!
-//! Three nodes never restart. A fourth restarts with each of two keys in turn, which makes all nodes change their key.
-//! Guests come and go under new names.
+//! Three nodes never restart. A fourth restarts with each of two keys in turn, which makes all
+//! nodes change their key. Guests come and go under new names.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
@@ -20,7 +20,8 @@ const LASTING: [&str; 3] = ["n0", "n1", "n2"];
 const RESTARTING: &str = "n3";
 const GUEST: &str = "guest";
 
-/// Room for the caches of a node, which fill during the first visits: attributes, and the keys of ended processes.
+/// Room for the caches of a node, which fill during the first visits: attributes, and the keys of
+/// ended processes.
 const CACHE_BYTES: i64 = 32 << 10;
 
 #[derive(Clone, Copy)]
@@ -30,8 +31,8 @@ struct Plan {
     duration: Duration,
     /// The number of guests. Each visit comes with writes and a restart.
     visits: u32,
-    /// Gives each record a datagram of its own, so that the table rounds of n0 use up sequence numbers faster. The other
-    /// nodes get a fanout of 1, to save CPU time.
+    /// Gives each record a datagram of its own, so that the table rounds of n0 use up sequence
+    /// numbers faster. The other nodes get a fanout of 1, to save CPU time.
     is_accelerated: bool,
 }
 
@@ -49,7 +50,8 @@ const ENDINGS: [Ending; 3] = [Ending::Leave, Ending::Crash, Ending::DeadHost];
 struct Examination {
     /// The datagrams and bytes that arrive in 100 idle periods.
     arrivals: [u64; 2],
-    /// For each way to stop a node: the times to spread writes, to detect the stop, and to join again.
+    /// For each way to stop a node: the times to spread writes, to detect the stop, and to join
+    /// again.
     times: Vec<[Duration; 3]>,
 }
 
@@ -75,7 +77,8 @@ impl Ageing {
         }
         ageing.cluster.node("n0").store().set("first", "x").unwrap();
         ageing.join(RESTARTING, RESTARTING).await;
-        // The cluster keeps the last node of each host, so the first guest belongs to the fresh heap.
+        // The cluster keeps the last node of each host, so the first guest belongs to the fresh
+        // heap.
         ageing.join(GUEST, GUEST).await;
         ageing.end(GUEST, GUEST, Ending::Leave).await;
         ageing
@@ -220,7 +223,8 @@ fn assert_no_wear(plan: Plan) -> u64 {
     for (fresh, aged) in fresh.arrivals.into_iter().zip(aged.arrivals) {
         assert!(aged.abs_diff(fresh) < fresh / 10, "{aged} arrive instead of {fresh}");
     }
-    // The phase of the timers may differ: by a gossip interval for news, and by a period for a probe or a key.
+    // The phase of the timers may differ: by a gossip interval for news, and by a period for a
+    // probe or a key.
     for ((ending, fresh), aged) in ENDINGS.into_iter().zip(fresh.times).zip(aged.times) {
         let (interval, period) = (plan.period / 5, plan.period);
         let detection = if matches!(ending, Ending::DeadHost) { period } else { interval };
@@ -245,7 +249,8 @@ fn gossip_of_changes_does_not_wear_out() {
 #[cfg(feature = "system-tests")]
 #[test]
 fn gossip_of_tables_does_not_wear_out() {
-    // A round has 12 datagrams. If they shared a sequence number, encryption would stop after 2^16 repetitions.
+    // A round has 12 datagrams. If they shared a sequence number, encryption would stop after 2^16
+    // repetitions.
     assert!(assert_no_wear(short_plan(GossipMode::Tables, 100)) * 11 > 1 << 16);
 }
 
@@ -269,8 +274,9 @@ fn nothing_wears_out_in_60_days_with_a_long_period() {
     assert_no_wear_for(60, Duration::from_secs(60));
 }
 
-/// The history has the largest limit that cannot be lowered, so the test first fills it. The test is unencrypted,
-/// because the replay windows need four times as many names. `headcount-seal` tests their limit.
+/// The history has the largest limit that cannot be lowered, so the test first fills it. The test
+/// is unencrypted, because the replay windows need four times as many names. `headcount-seal` tests
+/// their limit.
 #[cfg(feature = "release-tests")]
 #[test]
 fn memory_levels_off_under_ever_new_names() {
@@ -297,7 +303,8 @@ fn memory_levels_off_under_ever_new_names() {
             sleep(period * 120).await;
         }
     };
-    // Four batches fill the history. Its B-trees then take some time to reach their lasting density.
+    // Four batches fill the history. Its B-trees then take some time to reach their lasting
+    // density.
     let bytes_per_name = [0, 1, 2, 3, 4, 5, 6, 7].map(|batch| {
         let numbers = batch * BATCH..(batch + 1) * BATCH;
         let growth = measure(|| numbers.for_each(|number| runtime.block_on(visit(number))));

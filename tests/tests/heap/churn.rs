@@ -56,7 +56,8 @@ impl Cluster {
         self.rest();
     }
 
-    /// The bytes that the idle cluster sends, and the bytes that it allocates, which stand for its CPU time.
+    /// The bytes that the idle cluster sends, and the bytes that it allocates, which stand for its
+    /// CPU time.
     fn idle_cost(&self) -> [u64; 2] {
         let stats = || self.nodes.iter().map(|node| node.stats().protocol);
         let sent = || stats().map(|it| it.bytes_sent + it.stream_bytes_sent).sum::<u64>();

@@ -1,4 +1,5 @@
-//! The memory behind the limits of the key-value store, as `docs/state.md` gives it. Small entries are the worst case.
+//! The memory behind the limits of the key-value store, as `docs/state.md` gives it. Small entries
+//! are the worst case.
 
 use headcount_state::{Instance, Name, Time};
 use headcount_store::{Limits, MapName, Message, Store, Update};

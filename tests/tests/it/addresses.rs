@@ -299,7 +299,8 @@ fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
         let names = folder.path().join("hosts");
         std::fs::write(&names, "").expect("written");
         let agents = [0, 1, 2].map(|at| {
-            // Each host's default route leads into a private network with the same subnet, as in Docker Swarm.
+            // Each host's default route leads into a private network with the same subnet, as in
+            // Docker Swarm.
             hosts[at].shell(&format!(
                 "ip link add side type veth peer name far; ip link set side up; ip link set far up
                  ip address add 172.18.0.1{at}/16 dev side; ip route replace default via 172.18.0.1
@@ -312,7 +313,8 @@ fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
             command.args(["--seed", "tasks.test", "--http", "off"]).env("RESOLV_MULTI", "on");
             command.arg("--socket").arg(folder.path().join(&name));
             if at == 0 {
-                // The other agents hear this one, so they are not isolated, and it cannot accuse them alone.
+                // The other agents hear this one, so they are not isolated, and it cannot accuse
+                // them alone.
                 command.args(["--advertise", "10.99.0.1"]);
             }
             Agent::spawn(&name, command)

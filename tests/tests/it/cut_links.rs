@@ -50,7 +50,8 @@ fn two_pairs_that_reach_only_a_bridge_stay_members_and_give_each_other_no_work()
             agents.iter().zip(expected).all(|(it, names)| usable(it).iter().eq(names.split(' ')))
         };
         eventually("each pair shows the other pair as unreachable", is_marked);
-        // The bridge sends about one probe per period, and links are measured again after 30 periods.
+        // The bridge sends about one probe per period, and links are measured again after 30
+        // periods.
         let bridge = &agents[2..3];
         Agent::await_probes(bridge, 150);
         assert!(is_marked());

@@ -40,8 +40,8 @@ fn a_plain_build_reuses_a_build_of_the_program_alone() {
     assert!(rebuilt.is_empty(), "the workspace enables more features of {rebuilt:#?}");
 }
 
-/// Cargo would build such a crate with another profile. All macros, and all crates that use them, would then be built
-/// again after `cargo run`.
+/// Cargo would build such a crate with another profile. All macros, and all crates that use them,
+/// would then be built again after `cargo run`.
 #[test]
 fn no_test_of_the_readme_links_a_dependency_of_the_proc_macros() {
     let linked = tree(&["--workspace", "--edges", "normal,dev,no-proc-macro"]);

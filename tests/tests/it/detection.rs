@@ -93,8 +93,8 @@ fn all_agents_detect_a_killed_agent_and_no_other_failure() {
     }
 }
 
-/// Clients of one agent: 100 ask for its view each second, 90 read its events, and ten asked for events but
-/// never read them.
+/// Clients of one agent: 100 ask for its view each second, 90 read its events, and ten asked for
+/// events but never read them.
 struct Clients {
     stop: Arc<AtomicBool>,
     polling: Vec<JoinHandle<()>>,
@@ -135,7 +135,8 @@ impl Clients {
         Clients { stop, polling, reading, failures_read, _stalled: (0..10).map(ask).collect() }
     }
 
-    /// Ends all clients, once the readers have seen a failure. Returns how many failures each reader saw.
+    /// Ends all clients, once the readers have seen a failure. Returns how many failures each
+    /// reader saw.
     fn stop(self) -> Vec<usize> {
         eventually("the readers see the failure", || {
             self.failures_read.load(Ordering::Relaxed) >= self.reading.len()

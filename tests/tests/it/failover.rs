@@ -1,15 +1,18 @@
-//! Three hosts with a service that has one primary, and random faults: killed or stalled programs, guards and agents,
-//! pauses, and commands that fail, hang, come late or write for ever. There must never be two primaries, and soon after
-//! the last fault there must be one. A paused group must name its primary, or nobody if it has none.
+//! Three hosts with a service that has one primary, and random faults: killed or stalled programs,
+//! guards and agents, pauses, and commands that fail, hang, come late or write for ever. There must
+//! never be two primaries, and soon after the last fault there must be one. A paused group must
+//! name its primary, or nobody if it has none.
 //!
 //! ```sh
 //! HEADCOUNT_TEST_RUNS=300 cargo test -p headcount-tests --features system-tests --test it failover -- --nocapture
 //! ```
 //!
-//! runs 300 trials of about 10 s. `HEADCOUNT_TEST_SEED` is the seed of the first trial, by default 1.
+//! runs 300 trials of about 10 s. `HEADCOUNT_TEST_SEED` is the seed of the first trial, by
+//! default 1.
 //!
-//! Nothing is promised on a machine that is too slow to start a fence in time. A trial that has two primaries only at
-//! such moments is inconclusive: it is printed, and another trial takes its place.
+//! Nothing is promised on a machine that is too slow to start a fence in time. A trial that has two
+//! primaries only at such moments is inconclusive: it is printed, and another trial takes its
+//! place.
 
 #![allow(clippy::print_stdout, reason = "what is measured is printed")]
 
@@ -32,7 +35,8 @@ use tempfile::TempDir;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// The script of all hooks. It keeps the service's role in a file, and applies the fault that the test has injected.
+/// The script of all hooks. It keeps the service's role in a file, and applies the fault that the
+/// test has injected.
 const COMMAND: &str = r#"
 act() {
     case $1 in
@@ -65,7 +69,8 @@ const HANG_STEPS: u64 = 12_000;
 /// A leader renews four times in a lease.
 const ANSWER_TIME: Duration = Duration::from_millis(250);
 
-/// A leader steps down after about half a second without answers. This interval plus `ANSWER_TIME` must be shorter.
+/// A leader steps down after about half a second without answers. This interval plus `ANSWER_TIME`
+/// must be shorter.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(150);
 
 /// A fence begins when a tenth of the lease is left.
@@ -98,8 +103,8 @@ impl Voters {
     fn answer(socket: &Path, index: usize) -> io::Result<bool> {
         let mut stream = UnixStream::connect(socket)?;
         stream.set_read_timeout(Some(ANSWER_TIME))?;
-        // The lease of the service, because the agent waits for the voters for a fifth of the lease. A new log also
-        // grants nothing until a whole lease has passed.
+        // The lease of the service, because the agent waits for the voters for a fifth of the
+        // lease. A new log also grants nothing until a whole lease has passed.
         let claim = r#"{"term": 1, "lease_ms": 1000}"#;
         let path = format!("POST /v1/leaders/probe{index}/claim HTTP/1.1\r\nHost: localhost");
         write!(stream, "{path}\r\nContent-Length: {}\r\n\r\n{claim}", claim.len())?;
@@ -108,8 +113,8 @@ impl Voters {
         Ok(status.ends_with(b" 200"))
     }
 
-    /// Whether the voters have answered through all agents since the last call, with no gap that could cost a lease.
-    /// A timeout alone would miss a stall that also stops the thread that asks.
+    /// Whether the voters have answered through all agents since the last call, with no gap that
+    /// could cost a lease. A timeout alone would miss a stall that also stops the thread that asks.
     fn are_sound(&mut self) -> bool {
         let is_recent = |last: Option<Instant>, now: Instant| {
             last.is_some_and(|last| now - last <= CLAIM_INTERVAL + ANSWER_TIME)
@@ -123,11 +128,12 @@ impl Voters {
     }
 }
 
-/// Repeatedly measures how long a shell command takes. Above a tenth of the lease, even the fence hook would be late, so a
-/// single primary is not guaranteed.
+/// Repeatedly measures how long a shell command takes. Above a tenth of the lease, even the fence
+/// hook would be late, so a single primary is not guaranteed.
 struct Pace {
     begun: Instant,
-    /// When the latest shell started, and when the last slow shell ended, in milliseconds since `begun`.
+    /// When the latest shell started, and when the last slow shell ended, in milliseconds since
+    /// `begun`.
     times: Arc<[AtomicU64; 2]>,
 }
 
@@ -266,7 +272,8 @@ impl Host {
         }
     }
 
-    /// Starts a command of the operator. Waiting for it would delay the restarts of `headcount lead`.
+    /// Starts a command of the operator. Waiting for it would delay the restarts of
+    /// `headcount lead`.
     fn order(&self, verb: &str) -> Child {
         let mut command = Command::new(program());
         command.args([verb, "g", "--agent", &self.api()]);
@@ -299,7 +306,8 @@ struct Trials {
     hosts: Vec<Host>,
     step: u64,
     pace: Pace,
-    /// Like a fence, this command starts the program and writes to the disk. Both can stall while an empty shell does not.
+    /// Like a fence, this command starts the program and writes to the disk. Both can stall while
+    /// an empty shell does not.
     fence_pace: Pace,
     /// The running commands of the operator.
     orders: Vec<Child>,
@@ -460,7 +468,8 @@ impl Trials {
         let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
         let (mut outcome, begun) = (Outcome::default(), self.step);
         let mut next_fault = begun + random.random_range(0..100);
-        // Only as the first fault: a guard that stalls just before it must fence cannot be replaced in time.
+        // Only as the first fault: a guard that stalls just before it must fence cannot be replaced
+        // in time.
         if random.random_bool(0.5)
             && let Some(host) = self.hosts.iter_mut().find(|host| host.is_primary())
         {
@@ -493,7 +502,8 @@ impl Trials {
         while sound_steps < RECOVERY_STEPS {
             self.next_step();
             assert!(self.step < begun + HANG_STEPS, "the voters do not answer in time");
-            // Silent voters or a slow machine count as another fault, so the recovery time starts again.
+            // Silent voters or a slow machine count as another fault, so the recovery time starts
+            // again.
             let is_sound = voters.are_sound() && !self.pace.is_slow();
             sound_steps = if is_sound { sound_steps + 1 } else { 0 };
             self.count_primaries(&mut outcome);

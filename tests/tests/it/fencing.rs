@@ -1,4 +1,5 @@
-//! Runs the examples of resources that refuse earlier leaders, with a real Redis and a real PostgreSQL.
+//! Runs the examples of resources that refuse earlier leaders, with a real Redis and a real
+//! PostgreSQL.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};

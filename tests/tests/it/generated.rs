@@ -1,5 +1,5 @@
-//! Checks that the checked-in Rust code matches the `.proto` files. So `headcount-wire` builds without a
-//! build script and without protoc.
+//! Checks that the checked-in Rust code matches the `.proto` files. So `headcount-wire` builds
+//! without a build script and without protoc.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 

@@ -35,7 +35,8 @@ fn wait_for_alive(agents: &[Agent], count: usize) {
     }
 }
 
-/// How many failures these agents have reported. Their logs put many events on one line, so the metric is read.
+/// How many failures these agents have reported. Their logs put many events on one line, so the
+/// metric is read.
 fn failures(agents: &[Agent]) -> usize {
     let count = |agent: &Agent| -> usize {
         let (_, metrics) = request(&agent.http, "GET", "/metrics", "");

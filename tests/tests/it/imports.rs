@@ -1,4 +1,5 @@
-//! Enforces the layers of each crate: a module imports only from lower layers, so there is no cycle.
+//! Enforces the layers of each crate: a module imports only from lower layers, so there is no
+//! cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

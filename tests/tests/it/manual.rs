@@ -25,7 +25,8 @@ fn the_commands_of_the_first_pages_work_in_a_shell() {
     FIRST_PAGES.into_iter().for_each(run_commands);
 }
 
-/// Runs the commands of one page in one shell, in a directory that has the scenarios as a clone does.
+/// Runs the commands of one page in one shell, in a directory that has the scenarios as a clone
+/// does.
 fn run_commands(page: &str) {
     let blocks = page.split("```sh\n").skip(1).filter_map(|text| text.split("```").next());
     let lines = blocks.flat_map(str::lines).filter(|line| !ELSEWHERE.contains(line));
@@ -35,8 +36,8 @@ fn run_commands(page: &str) {
     let unknown = commands.iter().find(|line| line.starts_with("cargo"));
     assert_eq!(unknown, None, "nobody tests it");
 
-    // The shell ends at the first failure, and ends the agents that it has started. Not all shells know
-    // their jobs within $( ).
+    // The shell ends at the first failure, and ends the agents that it has started. Not all shells
+    // know their jobs within $( ).
     let end_agents = "trap 'jobs -p >jobs; kill $(cat jobs) 2>/dev/null || true; wait' EXIT";
     let script = format!("{end_agents}\n{}", commands.join("\n"));
     let folder = program().parent().expect("a file has a folder").to_owned();

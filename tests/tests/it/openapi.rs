@@ -5,7 +5,8 @@ use std::process::Command;
 
 use headcount_tests::{Agent, skip};
 
-/// Paths that end the agent, never end themselves, or ask a member that another request may just have ended.
+/// Paths that end the agent, never end themselves, or ask a member that another request may just
+/// have ended.
 const LEFT_OUT: [&str; 7] = [
     "/v1/leave",
     "/v1/events",
@@ -25,7 +26,8 @@ fn random_requests_get_documented_answers_and_never_an_internal_error() {
     for path in LEFT_OUT {
         schemathesis.args(["--exclude-path", path]);
     }
-    // The document cannot tell which texts are durations, names or addresses, so valid requests may be refused.
+    // The document cannot tell which texts are durations, names or addresses, so valid requests may
+    // be refused.
     schemathesis.args(["--exclude-checks", "positive_data_acceptance"]);
     schemathesis.args(["--seed", "1", "--max-examples", "50", "--generation-database", "none"]);
     // It keeps notes in its working directory.

@@ -22,7 +22,8 @@ fn run(program: &str, arguments: &[&str], variables: &[(&str, &str)]) {
     assert!(command.status().expect("it is installed").success(), "{command:?} failed");
 }
 
-/// The paths of Node.js and Chromium, once the packages of the tests are installed. `None`: the test is skipped.
+/// The paths of Node.js and Chromium, once the packages of the tests are installed. `None`: the
+/// test is skipped.
 fn tools() -> Option<(String, String)> {
     static INSTALL: Once = Once::new();
     let tools = [find("node"), find("npm"), find("chromium chromium-browser google-chrome")];

@@ -23,8 +23,8 @@ impl Drop for Proxy {
     }
 }
 
-/// Starts a proxy with this configuration, after the arguments that name it. `FOLDER` stands for a folder of its own.
-/// `None`: it is not installed.
+/// Starts a proxy with this configuration, after the arguments that name it. `FOLDER` stands for a
+/// folder of its own. `None`: it is not installed.
 pub(crate) fn start(program: &str, arguments: &[&str], configuration: &str) -> Option<Proxy> {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("conf");

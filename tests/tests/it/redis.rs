@@ -186,7 +186,8 @@ fn a_demoted_primary_waits_for_its_replicas() {
             let info = || replica.ask(&["info", "replication"]);
             eventually("it is in sync", || info().contains("master_link_status:up"));
         }
-        // After a copy, a primary sends nothing until the replica's next report, up to a second later.
+        // After a copy, a primary sends nothing until the replica's next report, up to a second
+        // later.
         eventually("it takes a write", || primary.ask(&["set", "first", "1"]) == "OK\n");
         eventually("both have it", || replicas.iter().all(|it| it.ask(&["get", "first"]) == "1\n"));
         // A primary asks its replicas what they have received only if somebody waits for that.
@@ -258,8 +259,8 @@ impl Drop for Running {
     }
 }
 
-/// The README's four command blocks under "With your own Redis": the setup on one host, and then, for each host, the
-/// Redis configuration, the agent, and `headcount lead`.
+/// The README's four command blocks under "With your own Redis": the setup on one host, and then,
+/// for each host, the Redis configuration, the agent, and `headcount lead`.
 fn steps() -> [String; 4] {
     let section = README.split("## ").find(|text| text.starts_with("With your own Redis"));
     let blocks = section.expect("the section").split("```sh\n").skip(1);
@@ -273,7 +274,8 @@ fn steps() -> [String; 4] {
 /// Three hosts that follow the README.
 struct Group {
     hosts: [Host; 3],
-    /// The scripts, the ticket and the password. The hosts share this folder instead of having copies.
+    /// The scripts, the ticket and the password. The hosts share this folder instead of having
+    /// copies.
     folder: TempDir,
     password: String,
     /// The agent and `headcount lead`.
@@ -282,7 +284,8 @@ struct Group {
 }
 
 impl Group {
-    /// `configure` is what each host does before its services start, in place of what the README says.
+    /// `configure` is what each host does before its services start, in place of what the README
+    /// says.
     fn start(net: &Namespace, server: &Path, configure: Option<&str>) -> Group {
         let hosts = net.hosts(HOSTS);
         for host in &hosts {

@@ -1,4 +1,5 @@
-//! The rolling upgrade of docs/upgrading.md among 24 agents, with a missing member, a ban and a session.
+//! The rolling upgrade of docs/upgrading.md among 24 agents, with a missing member, a ban and a
+//! session.
 //!
 //! In so large a cluster, a member probes only some of its peers.
 
@@ -93,7 +94,8 @@ impl Cluster {
         for &index in batch {
             self.agents[index] = self.start_agent(index, program);
         }
-        // Seeds that restart together cannot tell that the rest of the cluster has yet to find them.
+        // Seeds that restart together cannot tell that the rest of the cluster has yet to find
+        // them.
         let members = if batch.len() > 1 { AGENTS } else { 2 };
         for &index in batch {
             let wait = format!("wait --caught-up --members {members} --timeout 80s");

@@ -1,4 +1,5 @@
-//! A resolver whose first name server is down, so that each lookup takes longer than any deadline for an answer.
+//! A resolver whose first name server is down, so that each lookup takes longer than any deadline
+//! for an answer.
 
 use std::net::UdpSocket;
 use std::process::{Command, Stdio};

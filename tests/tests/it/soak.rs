@@ -1,5 +1,5 @@
-//! Three agents stay while others come and go under new names, as with autoscaling. `HEADCOUNT_TEST_RUNS` is the length
-//! of that churn in seconds.
+//! Three agents stay while others come and go under new names, as with autoscaling.
+//! `HEADCOUNT_TEST_RUNS` is the length of that churn in seconds.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -47,7 +47,8 @@ fn idle_cost(agents: &[Agent]) -> [u128; 2] {
     [0, 1].map(|index| after[index].saturating_sub(before[index]))
 }
 
-/// Ends each worker after a few seconds: a quarter leave, and the others are killed. Returns the number of workers.
+/// Ends each worker after a few seconds: a quarter leave, and the others are killed. Returns the
+/// number of workers.
 fn churn(agents: &[Agent], time: Duration) -> usize {
     let follow = |agent: &Agent| {
         let mut events = Command::new(program());

@@ -1,4 +1,5 @@
-//! Fast crash detection (`--will`) between real processes: the kernel closes the streams, and refuses the port probes.
+//! Fast crash detection (`--will`) between real processes: the kernel closes the streams, and
+//! refuses the port probes.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -16,7 +17,8 @@ fn cluster<const N: usize>(flags: &[&str]) -> [Agent; N] {
     })
 }
 
-/// Waits until each agent has begun to watch `count` processes, and has had a period to probe their ports.
+/// Waits until each agent has begun to watch `count` processes, and has had a period to probe their
+/// ports.
 fn await_wills(agents: &[Agent], count: usize) {
     eventually("the wills are taken", || {
         agents.iter().all(|it| it.counter("wills_taken") >= count)
@@ -104,7 +106,8 @@ fn a_proxy_that_restarts_fails_nobody() {
         let Some(proxy) = start_proxy() else { return };
         eventually("it listens", || std::net::TcpStream::connect("127.0.0.1:8000").is_ok());
         namespace.redirect_tcp(7_946, 8_000, "127.0.0.99");
-        // The proxy ends the stream of the will while the port of the watched process refuses streams.
+        // The proxy ends the stream of the will while the port of the watched process refuses
+        // streams.
         let [watched] = cluster(&[]);
         let watcher =
             [Agent::start_with("watcher", &[&watched.gossip], &["--bind", "127.0.0.1:7946"])];

@@ -11,13 +11,14 @@ pub fn thorough() -> bool {
     std::env::var_os(THOROUGH).is_some_and(|value| !value.is_empty() && value != "0")
 }
 
-/// How often a test repeats its work: `short` times, `long` times if [`thorough`], or `HEADCOUNT_TEST_RUNS` times.
+/// How often a test repeats its work: `short` times, `long` times if [`thorough`], or
+/// `HEADCOUNT_TEST_RUNS` times.
 pub fn runs(short: u64, long: u64) -> u64 {
     number(RUNS).unwrap_or(if thorough() { long } else { short })
 }
 
-/// The seeds of a test: `short`, or up to `long_end` if [`thorough`]. `HEADCOUNT_TEST_SEED` selects a single seed, and
-/// `HEADCOUNT_TEST_RUNS` the number of seeds.
+/// The seeds of a test: `short`, or up to `long_end` if [`thorough`]. `HEADCOUNT_TEST_SEED` selects
+/// a single seed, and `HEADCOUNT_TEST_RUNS` the number of seeds.
 pub fn seeds(short: Range<u64>, long_end: u64) -> Range<u64> {
     select(if thorough() { short.start..long_end } else { short }, number(SEED), number(RUNS))
 }

@@ -1,4 +1,5 @@
-//! Selects how much a test of this workspace does: how long it runs, with which seeds, and whether it is skipped.
+//! Selects how much a test of this workspace does: how long it runs, with which seeds, and whether
+//! it is skipped.
 
 mod length;
 mod skip;

@@ -5,8 +5,9 @@ use std::io::Write;
 
 /// Reports that the calling test cannot run on this machine. The test then returns.
 ///
-/// `needs` completes "it needs ...", and says what to install: `return skip("nginx (apt install nginx)")`.
-/// The line appears in the output of a plain `cargo test`. Only tests of the feature `system-tests` may call this.
+/// `needs` completes "it needs ...", and says what to install:
+/// `return skip("nginx (apt install nginx)")`. The line appears in the output of a plain
+/// `cargo test`. Only tests of the feature `system-tests` may call this.
 ///
 /// # Panics
 ///
@@ -17,7 +18,8 @@ pub fn skip(needs: impl Display) {
     let test = thread.name().unwrap_or("a test");
     let is_ci = std::env::var("CI").is_ok_and(|value| matches!(value.as_str(), "true" | "1"));
     assert!(!is_ci, "{test} needs {needs}. With CI=true, no test may be skipped");
-    // The test harness captures `eprintln!` and hides it if the test passes. It does not capture this write.
+    // The test harness captures `eprintln!` and hides it if the test passes. It does not capture
+    // this write.
     let line = format!("SKIPPED {test}: it needs {needs}\n");
     std::io::stderr().write_all(line.as_bytes()).expect("standard error is open");
 }

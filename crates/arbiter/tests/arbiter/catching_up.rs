@@ -49,7 +49,8 @@ impl Outage {
         self.cluster.voter(&self.leader).unwrap().problem()
     }
 
-    /// Kills the other follower, and expects that the remaining voters grant a lease and have the same groups.
+    /// Kills the other follower, and expects that the remaining voters grant a lease and have the
+    /// same groups.
     async fn assert_late_voter_counts(&self) {
         self.cluster.kill(self.other);
         let values = |name| {

@@ -32,7 +32,8 @@ async fn start() -> (Cluster, TempDir, Vec<Elections>) {
     (cluster, disk, elections)
 }
 
-/// Each node leads until it is asked to resign, and competes again at once. Yields the index of each new leader.
+/// Each node leads until it is asked to resign, and competes again at once. Yields the index of
+/// each new leader.
 fn compete(elections: &[Elections]) -> mpsc::UnboundedReceiver<usize> {
     let (sender, leaders) = mpsc::unbounded_channel();
     for (index, elections) in elections.iter().cloned().enumerate() {
@@ -383,7 +384,8 @@ async fn a_restarted_voter_has_caught_up_only_when_it_can_replace_another_voter(
         // The node itself has caught up before its voter starts.
         sleep(LEASE * 3).await;
         assert_eq!(node.catching_up().await, None);
-        // The missed entries take several round trips, during which the voter already follows the Raft leader.
+        // The missed entries take several round trips, during which the voter already follows the
+        // Raft leader.
         cluster.delay(Duration::from_millis(10), ["n0", "n1"], ["n2"]);
         let restarted = voter(&cluster, &disk, "n2").await.unwrap();
         let mut has_waited_for_log = false;

@@ -1,4 +1,5 @@
-//! Arbiters are tested by one suite. The voters are also tested while the network, disks and processes fail.
+//! Arbiters are tested by one suite. The voters are also tested while the network, disks and
+//! processes fail.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 

@@ -28,7 +28,8 @@ async fn members_vote_over_the_streams_of_their_cluster() {
     cluster.kill("a").await;
     assert_eq!(wait(&client, &referee, &claim).await, token, "b and c go on");
     cluster.kill("b").await;
-    // The client waits for a fifth of the lease. If c is the Raft leader, it answers only after five heartbeats.
+    // The client waits for a fifth of the lease. If c is the Raft leader, it answers only after
+    // five heartbeats.
     let claim = Claim { lease: Duration::from_secs(15), ..claim };
     let refused = client.claim(&claim).await.unwrap_err();
     assert!(matches!(refused, ArbiterError::NoMajority(_)), "{refused}");

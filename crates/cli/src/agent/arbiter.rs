@@ -67,7 +67,8 @@ impl AgentArbiter {
     }
 }
 
-/// The voters of an agent with this name and address, or the reason why it takes no part in leader election.
+/// The voters of an agent with this name and address, or the reason why it takes no part in leader
+/// election.
 ///
 /// # Errors
 /// The agent cannot be a voter, and its options say that it is one.

@@ -1,5 +1,6 @@
-//! HTTP connections with a limit on their number and an idle timeout. At the limit, a silent connection makes room
-//! for a new one, so that a health probe never waits for idle clients to time out.
+//! HTTP connections with a limit on their number and an idle timeout. At the limit, a silent
+//! connection makes room for a new one, so that a health probe never waits for idle clients to time
+//! out.
 
 use std::io;
 use std::pin::Pin;
@@ -21,7 +22,8 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 /// At most this many connections are served.
 const CONNECTIONS_MAX: usize = 512;
 
-/// Idle timeout of a connection. It does not count while a request is being answered: a claim may wait for two leases.
+/// Idle timeout of a connection. It does not count while a request is being answered: a claim may
+/// wait for two leases.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client has this long to send its request before its connection may be closed to admit another.
@@ -53,8 +55,8 @@ impl<L: Listener> Connections<L> {
         }
     }
 
-    /// Closes the connection that has been idle longest. If none is idle and more than half of the limit is busy,
-    /// closes a connection whose request is stuck.
+    /// Closes the connection that has been idle longest. If none is idle and more than half of the
+    /// limit is busy, closes a connection whose request is stuck.
     fn close_quietest(&self) {
         let all = || self.open.iter().map(SharedActivity::lock);
         let mostly_busy = all().filter(|it| it.phase != Phase::Idle).count() > CONNECTIONS_MAX / 2;
@@ -130,7 +132,8 @@ impl<L: Listener> Connected<IncomingStream<'_, Connections<L>>> for SharedActivi
     }
 }
 
-/// Records the phase of each request in its connection. Without this layer, a long request counts as idle.
+/// Records the phase of each request in its connection. Without this layer, a long request counts
+/// as idle.
 pub(crate) async fn track_requests(
     ConnectInfo(activity): ConnectInfo<SharedActivity>,
     request: Request,
@@ -156,8 +159,8 @@ pub(crate) struct Connection<S> {
 }
 
 impl<S> Connection<S> {
-    /// Passes on the result of an I/O operation. Fails after the idle timeout, or if the listener evicts the
-    /// connection.
+    /// Passes on the result of an I/O operation. Fails after the idle timeout, or if the listener
+    /// evicts the connection.
     fn with_idle_timeout<T>(
         &mut self,
         context: &mut Context<'_>,

@@ -1,7 +1,8 @@
 //! The file whose presence keeps a member drained across restarts.
 //!
-//! It lies beside the state file and is not a field of it. So it is on disk before the command returns, and it survives
-//! a damaged state file as well as an earlier release, which rewrites the state file without the fields it does not know.
+//! It lies beside the state file and is not a field of it. So it is on disk before the command
+//! returns, and it survives a damaged state file as well as an earlier release, which rewrites the
+//! state file without the fields it does not know.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -20,7 +21,8 @@ impl DrainFile {
         &self.0
     }
 
-    /// Also true if the file cannot be examined, because a member under maintenance must not get work.
+    /// Also true if the file cannot be examined, because a member under maintenance must not get
+    /// work.
     pub(crate) fn exists(&self) -> bool {
         !fs::symlink_metadata(&self.0).is_err_and(|error| {
             use ErrorKind::{InvalidFilename, NotADirectory, NotFound};
@@ -28,7 +30,8 @@ impl DrainFile {
         })
     }
 
-    /// Creates or removes the file, durably. A file that cannot be made durable is not kept. Blocks.
+    /// Creates or removes the file, durably. A file that cannot be made durable is not kept.
+    /// Blocks.
     pub(crate) fn set(&self, exists: bool) -> io::Result<()> {
         match (self.exists(), exists) {
             (false, true) => {

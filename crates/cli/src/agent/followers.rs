@@ -1,4 +1,5 @@
-//! Warns of groups that cannot fail over: they are paused, wait for hosts, lack candidates, or their hooks warn.
+//! Warns of groups that cannot fail over: they are paused, wait for hosts, lack candidates, or
+//! their hooks warn.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,16 +12,19 @@ use crate::agent::warnings;
 use crate::api::groups::FINDINGS_PREFIX;
 use crate::api::leaders::LeaderView;
 
-/// A leader has no followers just after its election, so that is reported only if two polls in a row find it.
+/// A leader has no followers just after its election, so that is reported only if two polls in a
+/// row find it.
 const FOLLOWER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Every failover briefly leaves a group without a replica, so that too is reported only at the second poll in a row.
+/// Every failover briefly leaves a group without a replica, so that too is reported only at the
+/// second poll in a row.
 const GROUP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group without a leader is reported if this many earlier polls have found none either.
 const NO_LEADER_POLLS: u32 = 2;
 
-/// After this many polls without a leader, the failover is stuck, and the remedy may be to accept data loss.
+/// After this many polls without a leader, the failover is stuck, and the remedy may be to accept
+/// data loss.
 const STUCK_POLLS: u32 = 5;
 
 /// The keys in which voters publish the status of groups.
@@ -60,7 +64,8 @@ pub(crate) async fn watch_groups(node: Node) {
     }
 }
 
-/// Sleeps while no group has a status or findings, and so none can have a problem. Ends when the node stops.
+/// Sleeps while no group has a status or findings, and so none can have a problem. Ends when the
+/// node stops.
 async fn wait_for_group(node: &Node) {
     // A new watch begins with the existing keys.
     let mut statuses = node.store().watch(LEDGER_PREFIX);
@@ -71,7 +76,8 @@ async fn wait_for_group(node: &Node) {
     }
 }
 
-/// Reports the groups whose leader has no follower, until the node stops. Only the leader's agent logs them.
+/// Reports the groups whose leader has no follower, until the node stops. Only the leader's agent
+/// logs them.
 pub(crate) async fn watch(node: Node) {
     let mut alone: BTreeMap<String, ProblemReporter> = BTreeMap::new();
     while timeout(FOLLOWER_INTERVAL, node.stopped()).await.is_err() {

@@ -1,4 +1,5 @@
-//! The status and the problems of groups, as known from gossip. Elections do not depend on this module.
+//! The status and the problems of groups, as known from gossip. Elections do not depend on this
+//! module.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ fn statuses(node: &Node) -> impl Iterator<Item = (String, Status)> {
     groups.filter(|(_, it)| it.is_paused || it.rule.is_some())
 }
 
-/// The groups that need an operator, and why. Only a group that `is_stuck` is advised to accept a loss.
+/// The groups that need an operator, and why. Only a group that `is_stuck` is advised to accept a
+/// loss.
 pub(crate) fn problems(node: &Node, is_stuck: impl Fn(&str) -> bool) -> Vec<(String, Problem)> {
     let mut problems = Vec::new();
     let mut failures = warnings::failures(node);
@@ -55,8 +57,8 @@ fn all_fail(group: &str, failures: &BTreeMap<String, String>) -> Problem {
     )
 }
 
-/// The warning beside a group. Every switchover briefly leaves a group without a leader, so the remedy for that is
-/// added only once the agent reports it as a lasting problem.
+/// The warning beside a group. Every switchover briefly leaves a group without a leader, so the
+/// remedy for that is added only once the agent reports it as a lasting problem.
 fn warning(node: &Node, group: &str, status: &Status) -> Option<String> {
     let problem = problem(group, status, false)?;
     if !problem.is(ProblemKind::NoLeader) {

@@ -27,8 +27,8 @@ pub(crate) async fn only_addresses(request: Request, next: Next) -> Response {
     (StatusCode::FORBIDDEN, text).into_response()
 }
 
-/// Refuses requests of all web pages except those of this server: an `Origin` must have the host and the port that
-/// the request was sent to. Use it together with [`only_addresses`].
+/// Refuses requests of all web pages except those of this server: an `Origin` must have the host
+/// and the port that the request was sent to. Use it together with [`only_addresses`].
 pub(crate) async fn only_own_origin(request: Request, next: Next) -> Response {
     let headers = request.headers();
     let own = headers.get(HOST).map(|host| [b"http://".as_slice(), host.as_bytes()].concat());

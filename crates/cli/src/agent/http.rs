@@ -162,8 +162,8 @@ impl Endpoint {
     }
 }
 
-/// All that an agent's control port serves, for a program that has several nodes behind one port. `stop` ends the
-/// event streams, and becomes true when the node has left.
+/// All that an agent's control port serves, for a program that has several nodes behind one port.
+/// `stop` ends the event streams, and becomes true when the node has left.
 pub(crate) fn routes_of(
     node: &Node,
     sessions: Sessions,

@@ -1,11 +1,13 @@
-//! Warns of detector settings that this agent was started with, and that have no effect in its cluster.
+//! Warns of detector settings that this agent was started with, and that have no effect in its
+//! cluster.
 //!
 //! The node itself reports further settings as the same problem, `setting_ignored`:
 //!
 //! - `--missing-ttl` or `--tombstone-ttl` is too short for the cluster, so the node has raised it.
 //! - `--missing-ttl` exceeds 49 days.
-//! - The cluster's detector does not use the setting. `observers` does not use `--period-max`. The other detectors use
-//!   neither `--will on`, nor a short `--detection-time` beside a long `--period`.
+//! - The cluster's detector does not use the setting. `observers` does not use `--period-max`. The
+//!   other detectors use neither `--will on`, nor a short `--detection-time` beside a long
+//!   `--period`.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -13,8 +15,9 @@ use headcount::config::{Detector, Parameters};
 use headcount::{Node, Problem, ProblemKind};
 use humantime::format_duration;
 
-/// Compares the settings whenever the node has adopted others, which a node without seeds does after it is ready. The
-/// warning ends when an operator changes the cluster's settings, because they are then chosen on purpose.
+/// Compares the settings whenever the node has adopted others, which a node without seeds does
+/// after it is ready. The warning ends when an operator changes the cluster's settings, because
+/// they are then chosen on purpose.
 pub(super) async fn watch(
     node: Node,
     detection_time: Option<Duration>,

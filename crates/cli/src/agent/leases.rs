@@ -1,4 +1,5 @@
-//! Tracks whether a service on this host is a leader, for load balancers. Gossip would be too slow for that.
+//! Tracks whether a service on this host is a leader, for load balancers. Gossip would be too slow
+//! for that.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -45,8 +46,8 @@ impl Leases {
         self.groups().entry(group.to_owned()).or_default().report = Some(report.clone());
     }
 
-    /// Whether the service leads `group`. In a paused group, leases do not expire and `headcount lead` need not run, so
-    /// the service leads while `is_kept` accepts its token.
+    /// Whether the service leads `group`. In a paused group, leases do not expire and
+    /// `headcount lead` need not run, so the service leads while `is_kept` accepts its token.
     pub(crate) fn leads(&self, now: Time, group: &str, is_kept: impl Fn(Token) -> bool) -> bool {
         let groups = self.groups();
         let Some(GroupState { lease, report, .. }) = groups.get(group) else { return false };
@@ -58,7 +59,8 @@ impl Leases {
             || paused.is_some_and(is_kept)
     }
 
-    /// Whether this agent has relayed a lease or a report since its start. Otherwise only the voters know who leads.
+    /// Whether this agent has relayed a lease or a report since its start. Otherwise only the
+    /// voters know who leads.
     pub(crate) fn knows(&self, group: &str) -> bool {
         self.groups().get(group).is_some_and(|it| it.lease.is_some() || it.report.is_some())
     }

@@ -33,7 +33,8 @@ fn listen_with(
     };
     // A restarted agent must not wait for the connections of its predecessor to time out.
     socket.set_reuseaddr(true)?;
-    // Connections inherit this. Otherwise an event can wait 40 ms for the delayed TCP ack of the previous one.
+    // Connections inherit this. Otherwise an event can wait 40 ms for the delayed TCP ack of the
+    // previous one.
     socket.set_nodelay(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)

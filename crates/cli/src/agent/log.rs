@@ -1,10 +1,11 @@
 //! The log of the agent: its filter and its format.
 //!
-//! - Logging never delays the protocol. Beyond 1,024 waiting lines, further ones are dropped and counted. Lines at
-//!   `debug` and `trace` are dropped beyond 512, so they displace no warning.
-//! - A burst of similar events is logged as one line with their count in `members`, except at the level `debug`.
-//! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The count of dropped lines
-//!   is the only exception.
+//! - Logging never delays the protocol. Beyond 1,024 waiting lines, further ones are dropped and
+//!   counted. Lines at `debug` and `trace` are dropped beyond 512, so they displace no warning.
+//! - A burst of similar events is logged as one line with their count in `members`, except at the
+//!   level `debug`.
+//! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The
+//!   count of dropped lines is the only exception.
 
 use std::io;
 use std::sync::OnceLock;
@@ -48,7 +49,8 @@ pub(crate) fn default_filter() -> Targets {
     without_openraft(Targets::new().with_default(Level::INFO))
 }
 
-/// openraft would log every failed call. The voters already log the Raft leader and any missing voter.
+/// openraft would log every failed call. The voters already log the Raft leader and any missing
+/// voter.
 fn without_openraft(filter: Targets) -> Targets {
     filter.with_target(OPENRAFT, LevelFilter::OFF)
 }
@@ -75,8 +77,8 @@ fn parse(text: &str) -> Result<Targets, String> {
     let text = Vec::from_iter(text.split('=').map(str::trim)).join("=");
     let separated = |part: &str| Vec::from_iter(part.split_whitespace()).join(",");
     let text = Vec::from_iter(text.split(',').map(separated)).join(",");
-    // `Targets` would take a misspelt level for a module name, and log only that module. It would take an empty string
-    // for the level `error`.
+    // `Targets` would take a misspelt level for a module name, and log only that module. It would
+    // take an empty string for the level `error`.
     let is_level = |word: &str| !word.is_empty() && word.parse::<LevelFilter>().is_ok();
     let is_clear = |part: &str| part.contains('=') || is_level(part);
     let filter = text.parse::<Targets>().ok().filter(|_| text.split(',').all(is_clear));

@@ -124,8 +124,9 @@ fn lag(
     Ok(())
 }
 
-/// Converts OpenMetrics to the Prometheus text format 0.0.4. The samples are the same. The comments differ:
-/// the older format names a counter with its suffix, and knows neither units nor an end mark.
+/// Converts OpenMetrics to the Prometheus text format 0.0.4. The samples are the same. The comments
+/// differ: the older format names a counter with its suffix, and knows neither units nor an end
+/// mark.
 fn prometheus_text(openmetrics: &str) -> String {
     let mut text = String::with_capacity(openmetrics.len() + openmetrics.len() / 8);
     let mut help = None;

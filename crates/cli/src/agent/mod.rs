@@ -142,7 +142,8 @@ async fn serve(
     };
     let second_signal = async {
         if signal.is_none() {
-            // A service manager sends one signal after a leave request, so only a second signal counts.
+            // A service manager sends one signal after a leave request, so only a second signal
+            // counts.
             signals.next().await;
         }
         signals.next().await
@@ -235,7 +236,8 @@ pub(crate) fn not_started(error: NodeError) -> Failure {
 fn no_key(address: SocketAddr, cluster: Option<&str>) -> Failure {
     let flag = |name| format!(" --cluster {}", shell_word(&escape_controls(name)));
     let cluster = cluster.map(flag).unwrap_or_default();
-    // A host without a route to other hosts advertises a loopback address, which is useless as a seed.
+    // A host without a route to other hosts advertises a loopback address, which is useless as a
+    // seed.
     let seed = match address.ip().is_loopback() {
         true => format!("HOST:{}", address.port()),
         false => address.to_string(),

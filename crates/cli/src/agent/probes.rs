@@ -1,4 +1,5 @@
-//! The routes for health probes, load balancers and scrapers. None changes the node, or names a member.
+//! The routes for health probes, load balancers and scrapers. None changes the node, or names a
+//! member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,13 +96,15 @@ async fn leads(
     }
 }
 
-/// Whether this member leads a paused group. Needed after a restart of the agent while `headcount lead` is stopped.
+/// Whether this member leads a paused group. Needed after a restart of the agent while
+/// `headcount lead` is stopped.
 async fn leads_paused_group(app: &App, group: &str) -> bool {
     let is_own = |leader: &Option<String>| leader.as_deref() == Some(app.node.name());
     if !GroupView::of(&app.node, group).is_some_and(|it| it.paused && is_own(&it.leader)) {
         return false;
     }
-    // Gossip alone is not enough: a voter that has missed `resume --force` publishes its old log at first.
+    // Gossip alone is not enough: a voter that has missed `resume --force` publishes its old log at
+    // first.
     if !app.leases.is_confirmed(group) {
         let status = timeout(VOTERS_DEADLINE, app.contest.order(group, &Order::Look)).await;
         if matches!(status, Ok(Ok(status)) if status.is_paused && is_own(&status.leader)) {

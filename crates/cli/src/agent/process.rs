@@ -1,5 +1,5 @@
-//! What the process uses, under the names that all Prometheus clients give it. Read from `/proc` at each
-//! scrape.
+//! What the process uses, under the names that all Prometheus clients give it. Read from `/proc` at
+//! each scrape.
 
 use std::fmt;
 use std::fs;
@@ -72,7 +72,8 @@ impl Stat {
 
     /// The fields have no names, only the positions that proc(5) lists.
     fn parse(text: &str, ticks_per_second: f64, page: u64) -> Option<Stat> {
-        // The name of the program, in parentheses, may have spaces and parentheses itself. It is field 2.
+        // The name of the program, in parentheses, may have spaces and parentheses itself. It is
+        // field 2.
         let (_, fields) = text.rsplit_once(')')?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();

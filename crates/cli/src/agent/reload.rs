@@ -1,13 +1,14 @@
 //! SIGHUP makes an agent read its configuration file again.
 //!
-//! The agent applies `tag`, `seed`, `log_level`, `check` and the `check_` settings. An unchanged check keeps its state.
-//! A new check makes its first attempt at once, and a serving member keeps serving unless that attempt fails. If the
-//! same reload changes `tag`, the member is out of service until the new check passes.
+//! The agent applies `tag`, `seed`, `log_level`, `check` and the `check_` settings. An unchanged
+//! check keeps its state. A new check makes its first attempt at once, and a serving member keeps
+//! serving unless that attempt fails. If the same reload changes `tag`, the member is out of
+//! service until the new check passes.
 //!
-//! The agent then checks whether it would start again with the file, and `doctor` reports the result. That check opens
-//! no port and no file that the agent writes, so it misses a port in use and the contents of a newly named file. It is
-//! partial if a ticket, keys or seeds come through a pipe. `doctor` also adds a note if a key below a `[tag]` header is
-//! named like a setting.
+//! The agent then checks whether it would start again with the file, and `doctor` reports the
+//! result. That check opens no port and no file that the agent writes, so it misses a port in use
+//! and the contents of a newly named file. It is partial if a ticket, keys or seeds come through a
+//! pipe. `doctor` also adds a note if a key below a `[tag]` header is named like a setting.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::agent::log::Log;
 use crate::agent::options::{Configuration, Options};
 use crate::agent::serving::ServingControl;
 
-/// The check of the next start ends without a result after this time, because a name server may be silent.
+/// The check of the next start ends without a result after this time, because a name server may be
+/// silent.
 const CHECK_TIME: Duration = Duration::from_secs(3);
 
 /// Reads the file and applies what can change while the agent runs. The rest waits for a restart.
@@ -46,7 +48,8 @@ async fn apply(
     serving: &ServingControl,
     log: &Log,
 ) -> Result<(), String> {
-    // Under systemd the agent has only a copy of the ticket, so it cannot tell whether the ticket has changed.
+    // Under systemd the agent has only a copy of the ticket, so it cannot tell whether the ticket
+    // has changed.
     let ticket = match configuration.options().has_ticket() {
         true => "; a changed ticket needs a restart",
         false => "",

@@ -25,13 +25,14 @@ const PAUSE_MIN: Duration = Duration::from_secs(3);
 /// Cloud APIs limit the requests of a whole account, and every member of a fleet runs the command.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
-/// The output is read for this time after the exit. A process that the command leaves behind keeps the pipe open.
+/// The output is read for this time after the exit. A process that the command leaves behind keeps
+/// the pipe open.
 const OUTPUT_TIME: Duration = Duration::from_secs(1);
 
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The command inherits no variable that begins with one of these. They hold secrets or the paths of secrets, or would
-/// let the command report to systemd in place of the agent.
+/// The command inherits no variable that begins with one of these. They hold secrets or the paths
+/// of secrets, or would let the command report to systemd in place of the agent.
 const HIDDEN_VARIABLES: [&str; 4] =
     ["HEADCOUNT_TICKET", "HEADCOUNT_KEY", "HEADCOUNT_CHECK", "NOTIFY_SOCKET"];
 
@@ -54,7 +55,8 @@ impl SeedCommand {
         SeedCommand { line: line.to_owned(), killer: Arc::default() }
     }
 
-    /// The agent holds this guard, because its process may exit before the node's tasks are dropped.
+    /// The agent holds this guard, because its process may exit before the node's tasks are
+    /// dropped.
     pub(super) fn kill_on_drop(&self) -> KillOnDrop<'_> {
         KillOnDrop(self)
     }
@@ -119,7 +121,8 @@ impl SeedCommand {
             }
         };
 
-        // A pipeline succeeds although its first program fails, so an empty answer may have a cause too.
+        // A pipeline succeeds although its first program fails, so an empty answer may have a cause
+        // too.
         match exit.stderr.trim().lines().next_back() {
             Some(cause) => Err(format!("{failure} ({})", text::escape_controls(cause))),
             None => Err(failure),
@@ -170,7 +173,8 @@ impl Drop for KillInBackground {
 
 fn kill(killer: &Killer) {
     if let Some(warning) = killer.kill().warning() {
-        // This concerns one run. A command that keeps hanging is reported as the problem `seed_source`.
+        // This concerns one run. A command that keeps hanging is reported as the problem
+        // `seed_source`.
         event!(Level::WARN, "--seed-command: {warning}");
     }
 }

@@ -1,7 +1,7 @@
 //! Decides the serving state of the agent's member.
 //!
-//! Three inputs can each keep the member from serving, and none changes another. In the order of precedence: the
-//! persistent drain, the state that a client has requested, and the service checks.
+//! Three inputs can each keep the member from serving, and none changes another. In the order of
+//! precedence: the persistent drain, the state that a client has requested, and the service checks.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,10 +19,12 @@ use crate::agent::checks::{Attempts, CheckState, Settings, Target, probe};
 use crate::agent::drain_file::DrainFile;
 use crate::api::checks::{CheckView, ChecksView};
 
-/// The service with which an agent answers other members' questions about its checks. The reply is a [`ChecksView`].
+/// The service with which an agent answers other members' questions about its checks. The reply is
+/// a [`ChecksView`].
 pub(crate) const CHECKS_SERVICE: &str = "headcount.checks";
 
-/// The request that ends a drain waits this long for new attempts, so that a healthy service is answered `serving`.
+/// The request that ends a drain waits this long for new attempts, so that a healthy service is
+/// answered `serving`.
 const RECHECK_TIME: Duration = Duration::from_secs(2);
 const RECHECK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -40,8 +42,8 @@ impl Startup {
         Startup { checks, drain_file, is_drained }
     }
 
-    /// What the operator must know if the drain file came with the state file of another member. The drain stays,
-    /// because a renamed host may be under maintenance.
+    /// What the operator must know if the drain file came with the state file of another member.
+    /// The drain stays, because a renamed host may be under maintenance.
     pub(crate) fn inherited_drain(&self) -> Option<String> {
         let path = self.drain_file.as_ref().filter(|_| self.is_drained)?.path().display();
         Some(format!(
@@ -49,7 +51,8 @@ impl Startup {
         ))
     }
 
-    /// The state with which the node must start, so that its first message does not claim that it serves.
+    /// The state with which the node must start, so that its first message does not claim that it
+    /// serves.
     pub(crate) fn serving(&self) -> Serving {
         let checks = self.checks.targets.iter().map(|_| CheckState::Pending);
         decide(self.is_drained, Serving::Serving, checks)
@@ -77,7 +80,8 @@ pub(crate) struct ServingControl(Arc<Shared>);
 struct Shared {
     node: Node,
     inputs: Mutex<Inputs>,
-    /// Held from reading the inputs until the node has the result, so that an older result never comes last.
+    /// Held from reading the inputs until the node has the result, so that an older result never
+    /// comes last.
     publishing: tokio::sync::Mutex<()>,
     /// Held while the file changes, so that the inputs agree with it.
     drain_file: tokio::sync::Mutex<Option<DrainFile>>,
@@ -150,8 +154,9 @@ impl ServingControl {
         self.publish_change(is_rechecking).await
     }
 
-    /// Applies new settings. A check that stays keeps its state. A member that serves keeps serving until the first
-    /// attempt of a new check, unless it `has_new_tags`, which may announce a service that is not up yet.
+    /// Applies new settings. A check that stays keeps its state. A member that serves keeps serving
+    /// until the first attempt of a new check, unless it `has_new_tags`, which may announce a
+    /// service that is not up yet.
     pub(crate) async fn set_checks(
         &self,
         settings: Settings,
@@ -218,8 +223,9 @@ impl ServingControl {
         self.change(|inputs| inputs.is_drained = is_drained)
     }
 
-    /// Changes the drain or the requested state. If the serving state then depends on the checks again, restarts them,
-    /// because the service may have restarted since their last pass. Returns whether it has restarted them.
+    /// Changes the drain or the requested state. If the serving state then depends on the checks
+    /// again, restarts them, because the service may have restarted since their last pass. Returns
+    /// whether it has restarted them.
     fn change(&self, change: impl FnOnce(&mut Inputs)) -> bool {
         let checks_decide = |it: &Inputs| !it.is_drained && it.requested == Serving::Serving;
         let inputs = &mut *self.inputs();
@@ -239,7 +245,8 @@ impl ServingControl {
         is_rechecking
     }
 
-    /// Publishes a change at once. Returns the state that results, after the first new attempts if there are any.
+    /// Publishes a change at once. Returns the state that results, after the first new attempts if
+    /// there are any.
     async fn publish_change(&self, is_rechecking: bool) -> Result<Serving, NodeError> {
         let serving = self.publish().await?;
         if !is_rechecking {
@@ -324,7 +331,8 @@ impl ServingControl {
     /// Gives the node the state that follows from the inputs, and returns it.
     async fn publish(&self) -> Result<Serving, NodeError> {
         let control = self.clone();
-        // A separate task, so that a change of the inputs takes effect even if the caller is cancelled.
+        // A separate task, so that a change of the inputs takes effect even if the caller is
+        // cancelled.
         let task = tokio::spawn(async move {
             let _turn = control.0.publishing.lock().await;
             let serving = control.inputs().serving();
@@ -347,7 +355,8 @@ mod tests {
 
     use super::*;
 
-    /// A member with two passing checks. The listener never answers, so only [`pass`] gives the checks results.
+    /// A member with two passing checks. The listener never answers, so only [`pass`] gives the
+    /// checks results.
     async fn serving_member() -> (ServingControl, Cluster, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();

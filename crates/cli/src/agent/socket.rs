@@ -73,7 +73,8 @@ impl Socket {
         for path in default_paths {
             match Socket::bind(path).await {
                 Ok(socket) => return Ok(Some(socket)),
-                // Do not try the next path: client commands would reach the agent that has this one.
+                // Do not try the next path: client commands would reach the agent that has this
+                // one.
                 Err(in_use) if in_use.kind() == ErrorKind::AddrInUse => {
                     return Err(error(path, in_use));
                 }
@@ -102,7 +103,8 @@ impl Socket {
             // The bind would report a path in use, and the next default path would not be tried.
             return Err(ErrorKind::PermissionDenied.into());
         }
-        // Connecting to a file that is not a socket is refused too, and such a file must not be removed.
+        // Connecting to a file that is not a socket is refused too, and such a file must not be
+        // removed.
         let refused = kind == Some(ErrorKind::ConnectionRefused);
         if refused && fs::symlink_metadata(path)?.file_type().is_socket() {
             fs::remove_file(path)?;

@@ -1,5 +1,5 @@
-//! The warnings and failures of the hooks of `headcount lead`. Its agent passes them to all members in the key-value
-//! store.
+//! The warnings and failures of the hooks of `headcount lead`. Its agent passes them to all members
+//! in the key-value store.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

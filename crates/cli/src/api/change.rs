@@ -48,7 +48,8 @@ pub(crate) struct ServingView {
     pub(crate) serving: String,
 }
 
-/// How long `POST /v1/join` waits if a seed is a host name. Each name server that is down costs 5 s.
+/// How long `POST /v1/join` waits if a seed is a host name. Each name server that is down costs
+/// 5 s.
 pub(crate) const JOIN_BY_NAME_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Seeds to join through.
@@ -103,8 +104,9 @@ pub(crate) struct Unban {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Forget {
-    /// Names of the members. The answer omits live members. While members of release 0.1.3 or older are live, each name
-    /// is banned for a minute, and the answer also omits those beyond the limit of bans.
+    /// Names of the members. The answer omits live members. While members of release 0.1.3 or older
+    /// are live, each name is banned for a minute, and the answer also omits those beyond the limit
+    /// of bans.
     pub(crate) names: Vec<String>,
 }
 

@@ -3,15 +3,16 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What decides whether the member of an agent serves. Agents also send this to each other, so it may only gain
-/// optional fields.
+/// What decides whether the member of an agent serves. Agents also send this to each other, so it
+/// may only gain optional fields.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ChecksView {
     /// The service checks, in the order of the agent's options.
     pub(crate) checks: Vec<CheckView>,
     /// Whether `headcount drain --persist` is in effect.
     pub(crate) persistent_drain: bool,
-    /// The state that `PUT /v1/serving` has set last, and `serving` after a start. Any other value overrides the checks.
+    /// The state that `PUT /v1/serving` has set last, and `serving` after a start. Any other value
+    /// overrides the checks.
     pub(crate) requested: String,
 }
 

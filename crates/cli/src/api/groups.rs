@@ -23,7 +23,8 @@ pub(crate) const WARNING_BYTES: usize = 300;
 pub(crate) struct GroupView {
     /// Name of the group.
     pub(crate) group: String,
-    /// The member that holds its seat. Null during a pause if that member reports that its service is not promoted.
+    /// The member that holds its seat. Null during a pause if that member reports that its service
+    /// is not promoted.
     pub(crate) leader: Option<String>,
     /// Nothing fails over until `headcount resume`.
     pub(crate) paused: bool,

@@ -3,7 +3,8 @@
 use headcount::view::HealthView;
 use serde::{Deserialize, Serialize};
 
-/// The health of the cluster and of its leaders. Clients know it as [`HealthView`], which cannot grow itself.
+/// The health of the cluster and of its leaders. Clients know it as [`HealthView`], which cannot
+/// grow itself.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct AgentHealth {
     #[serde(flatten)]
@@ -14,10 +15,12 @@ pub(crate) struct AgentHealth {
     /// The current time between two probes, in seconds. Older nodes send none.
     #[serde(default)]
     pub(crate) period_s: Option<f64>,
-    /// What may be a mistake in the agent's configuration, and may as well be intended: a sentence each.
+    /// What may be a mistake in the agent's configuration, and may as well be intended: a sentence
+    /// each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
-    /// The names from the agent's state file that are not live, and whose addresses it uses as seeds.
+    /// The names from the agent's state file that are not live, and whose addresses it uses as
+    /// seeds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) remembered_peers: Vec<String>,
 }

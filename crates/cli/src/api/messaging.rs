@@ -11,7 +11,8 @@ use utoipa::ToSchema;
 
 use crate::input;
 
-/// The largest message or request. With the longest topic, it still fits into one value of the store.
+/// The largest message or request. With the longest topic, it still fits into one value of the
+/// store.
 pub(crate) const PAYLOAD_BYTES: usize = 64_000;
 
 /// The largest answer of a handler.
@@ -92,24 +93,27 @@ pub(crate) enum TopicEvent {
         #[serde(flatten)]
         payload: Payload,
     },
-    /// Messages are lost, because the subscriber was too slow or cut off. They may belong to other topics.
+    /// Messages are lost, because the subscriber was too slow or cut off. They may belong to other
+    /// topics.
     Missed {
         /// The publisher. Null if `headcount subscribe` has dropped messages from its own queue.
         member: Option<String>,
         /// The number of messages.
         count: u64,
     },
-    /// Messages are not delivered, because they may be older than the subscription: it had not reached their publisher.
+    /// Messages are not delivered, because they may be older than the subscription: it had not
+    /// reached their publisher.
     Skipped {
         /// The publisher.
         member: String,
-        /// The number of messages. Those that the publisher has already dropped may belong to other topics.
+        /// The number of messages. Those that the publisher has already dropped may belong to other
+        /// topics.
         count: u64,
     },
     /// Messages may be lost, and their number is unknown.
     Gap {
-        /// The members that have failed, or have left or restarted while they were out of reach. Absent if `headcount
-        /// subscribe` has reconnected to its agent.
+        /// The members that have failed, or have left or restarted while they were out of reach.
+        /// Absent if `headcount subscribe` has reconnected to its agent.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         members: BTreeSet<String>,
     },
@@ -151,7 +155,8 @@ pub(crate) enum CallEvent {
         members: BTreeSet<String>,
         /// Failed members that have the wanted tags and zone, and are not asked.
         down: Vec<String>,
-        /// Members that are not asked only because they are unreachable or recovering. Absent if there are none.
+        /// Members that are not asked only because they are unreachable or recovering. Absent if
+        /// there are none.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         left_out: Vec<String>,
         /// Why the agent's list of members may be out of date, such as its isolation. For people.

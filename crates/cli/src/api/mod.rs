@@ -1,4 +1,5 @@
-//! What an agent and its clients agree on: the JSON types of the HTTP API, its errors, and the defaults.
+//! What an agent and its clients agree on: the JSON types of the HTTP API, its errors, and the
+//! defaults.
 
 pub(crate) mod absent;
 pub(crate) mod change;

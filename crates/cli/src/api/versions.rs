@@ -10,7 +10,8 @@ use headcount_state::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A member's view with its version vector. It extends [`RemoteDocument`], a public type that cannot gain fields.
+/// A member's view with its version vector. It extends [`RemoteDocument`], a public type that
+/// cannot gain fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct VersionedView {
     #[serde(flatten)]
@@ -57,8 +58,8 @@ impl Versions {
         Versions(records.iter().filter_map(entry).collect())
     }
 
-    /// Compares two vectors over the members in `names`. A vector that lacks a member is behind. `None` if a version
-    /// cannot be read.
+    /// Compares two vectors over the members in `names`. A vector that lacks a member is behind.
+    /// `None` if a version cannot be read.
     pub(crate) fn compare(&self, other: &Versions, names: &[&str]) -> Option<VectorOrder> {
         Some(self.vector(names)?.compare(&other.vector(names)?))
     }

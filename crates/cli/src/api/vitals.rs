@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::absent::AbsentPeers;
 
-/// A view with the vitals of its members, and its node's doubt. It extends [`View`], a public type that cannot gain
-/// fields.
+/// A view with the vitals of its members, and its node's doubt. It extends [`View`], a public type
+/// that cannot gain fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ViewWithVitals {
     #[serde(flatten)]

@@ -20,7 +20,8 @@ pub(crate) fn sign_of_being_alone<'a>(
     view: &'a View,
     doubt: Option<&DoubtView>,
 ) -> Option<&'a str> {
-    // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in doubt.
+    // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in
+    // doubt.
     let names_peers = |problem: &&Problem| {
         problem.is(ProblemKind::Alone) || problem.is(ProblemKind::OldPeersSilent)
     };
@@ -42,13 +43,15 @@ pub(crate) fn is_alone_since_start(view: &View, doubt: Option<&DoubtView>) -> bo
         && view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
 }
 
-/// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as likely to be dead.
+/// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as
+/// likely to be dead.
 pub(crate) fn is_alone_by_network_fault(view: &View, doubt: Option<&DoubtView>) -> bool {
     doubt.is_some_and(|doubt| doubt.silent_peers > 1)
         && !view.members.iter().any(|member| has_failed_without_reason(member, view))
 }
 
-/// The detectors `swim` and `lifeguard` do not tell a crash from a silence. Keeping their failed peers would keep killed ones.
+/// The detectors `swim` and `lifeguard` do not tell a crash from a silence. Keeping their failed
+/// peers would keep killed ones.
 pub(crate) fn has_failed_without_reason(member: &MemberView, view: &View) -> bool {
     let own_verdict = member.accusation.as_ref().filter(|it| it.by.as_ref() == Some(&view.node));
     is_peer(member, view)

@@ -4,7 +4,8 @@ use headcount::text::escape_controls;
 use headcount::view::{MemberView, View};
 use headcount::{Problem, ProblemKind};
 
-/// Why a command does not trust a view. Unlike a [`headcount::Doubt`], it follows from the view alone.
+/// Why a command does not trust a view. Unlike a [`headcount::Doubt`], it follows from the view
+/// alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Distrust {
     NotJoined,
@@ -61,8 +62,8 @@ pub(crate) fn partition(view: &View) -> Option<&Problem> {
     view.problems.iter().find(|problem| problem.is(ProblemKind::CutOff))
 }
 
-/// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no member, although it
-/// marks them only after a detection time.
+/// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no
+/// member, although it marks them only after a detection time.
 pub(crate) fn is_unreachable(member: &MemberView, view: &View) -> bool {
     let is_isolated = || Distrust::all(view).any(|distrust| distrust == Distrust::Isolated);
     member.status == "alive" && (member.unreachable || (member.name != view.node && is_isolated()))

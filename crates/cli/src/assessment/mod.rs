@@ -1,4 +1,5 @@
-//! Judges a view: the state of each member, whether to trust the view, and whether its node is alone.
+//! Judges a view: the state of each member, whether to trust the view, and whether its node is
+//! alone.
 //!
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
 //! rules read only what a node reports, so that a command can judge the view of an older agent.

@@ -1,12 +1,14 @@
-//! Finds and kills the processes of an unfinished command. Its process group is not enough: `timeout` starts another
-//! group, and `su -c` another session.
+//! Finds and kills the processes of an unfinished command. Its process group is not enough:
+//! `timeout` starts another group, and `su -c` another session.
 //!
 //! A process belongs to the command if it has started after the command, and
 //! - can write to the command's output, or
-//! - is in the command's session, and has the command's process group or [`MARK`], or a parent that belongs to it, or
+//! - is in the command's session, and has the command's process group or [`MARK`], or a parent that
+//!   belongs to it, or
 //! - is in a process group or a session whose leader belongs to the command.
 //!
-//! So a process with a session of its own and redirected output is left alone, with all its children. It is a service.
+//! So a process with a session of its own and redirected output is left alone, with all its
+//! children. It is a service.
 
 use std::collections::BTreeSet;
 use std::os::fd::BorrowedFd;
@@ -17,13 +19,13 @@ use serde::{Deserialize, Serialize};
 
 use super::process::Process;
 
-/// An environment variable with a random value for each run of a command. Orphans keep it. The name avoids the prefix
-/// of the agent's options, because a command may start an agent.
+/// An environment variable with a random value for each run of a command. Orphans keep it. The name
+/// avoids the prefix of the agent's options, because a command may start an agent.
 pub(crate) const MARK: &str = "_HEADCOUNT_RUN";
 
-/// How long a search may delay the next command, such as a demotion. The search then continues in the background. It
-/// usually takes milliseconds, but a busy host slows it, and a process that hangs in the kernel can block the reading
-/// of its files in `/proc`.
+/// How long a search may delay the next command, such as a demotion. The search then continues in
+/// the background. It usually takes milliseconds, but a busy host slows it, and a process that
+/// hangs in the kernel can block the reading of its files in `/proc`.
 const SEARCH_TIME: Duration = Duration::from_millis(200);
 
 /// How long after its start a search may delay the exit of this program.
@@ -45,8 +47,8 @@ pub(crate) struct Descendants {
     started_ticks: u64,
     /// The inode numbers of its standard output and standard error.
     pipes: Vec<u64>,
-    /// True if the process group id cannot have been reused. False after deserialization, since nothing reserves the
-    /// id.
+    /// True if the process group id cannot have been reused. False after deserialization, since
+    /// nothing reserves the id.
     #[serde(skip)]
     owns_group: bool,
 }
@@ -74,7 +76,8 @@ fn recent_searches() -> MutexGuard<'static, Vec<Search>> {
     RECENT_SEARCHES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits for the searches in the background. An exit would abort them, and leave descendants running.
+/// Waits for the searches in the background. An exit would abort them, and leave descendants
+/// running.
 pub(crate) fn finish_searches() {
     let searches = std::mem::take(&mut *recent_searches());
     for search in searches {
@@ -83,7 +86,8 @@ pub(crate) fn finish_searches() {
 }
 
 impl Descendants {
-    /// `leader` is the first process of the command, and has not been waited for. `None` without `/proc`.
+    /// `leader` is the first process of the command, and has not been waited for. `None` without
+    /// `/proc`.
     pub(crate) fn of(leader: u32, mark: String, output: &[BorrowedFd<'_>]) -> Option<Descendants> {
         let leader = Process::read(leader.cast_signed()).filter(|_| Process::can_be_read())?;
         let pipes = output.iter().filter_map(|pipe| rustix::fs::fstat(pipe).ok());
@@ -99,7 +103,8 @@ impl Descendants {
         })
     }
 
-    /// Kills them all, except for this process. Does not wait for their exits: a killed process runs no more code.
+    /// Kills them all, except for this process. Does not wait for their exits: a killed process
+    /// runs no more code.
     pub(crate) fn kill(self) -> Survivors {
         let (refused, survivors) = mpsc::channel();
         let search = Search { started: Instant::now(), survivors };
@@ -128,11 +133,13 @@ impl Descendants {
                 .filter(|it| it.started_ticks >= self.started_ticks)
                 .filter(|it| it.id != own && !found.contains(&it.id))
                 .collect();
-            // Parents die first, so that a script does not go on to its next line when its child has died.
+            // Parents die first, so that a script does not go on to its next line when its child
+            // has died.
             others.sort_by_key(|it| (it.started_ticks, it.id));
 
             let known = found.len();
-            // Reading the descriptors of unrelated processes can take long on a busy host, so it comes last.
+            // Reading the descriptors of unrelated processes can take long on a busy host, so it
+            // comes last.
             for reads_all in [false, true] {
                 for process in &others {
                     let reads = reads_all || found.contains(&process.parent);
@@ -150,8 +157,8 @@ impl Descendants {
             }
 
             if found.len() == known {
-                // Under `sudo`, only the process group identifies a descendant. Its id may have been reused, which is
-                // acceptable for a warning.
+                // Under `sudo`, only the process group identifies a descendant. Its id may have
+                // been reused, which is acceptable for a warning.
                 let is_in_group =
                     |it: &&Process| (it.group, it.session) == (self.group, self.session);
                 let in_group = others.iter().filter(is_in_group);

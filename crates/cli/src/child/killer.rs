@@ -27,8 +27,8 @@ impl Killer {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Targets::default();
     }
 
-    /// Kills the process group and the [`Descendants`], or waits for a clone that does. Do not call it long after the
-    /// exit of the command, which frees the id of the group.
+    /// Kills the process group and the [`Descendants`], or waits for a clone that does. Do not call
+    /// it long after the exit of the command, which frees the id of the group.
     pub(crate) fn kill(&self) -> Survivors {
         let mut targets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // The search comes first, because it follows the links between parents and children.

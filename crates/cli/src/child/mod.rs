@@ -23,11 +23,12 @@ pub(crate) use killer::Killer;
 pub(crate) use process::Process;
 pub(crate) use tickets::{redact_tickets, without_tickets};
 
-/// This many bytes of the output are kept, from its end, and the rest of a ticket that reaches into them.
+/// This many bytes of the output are kept, from its end, and the rest of a ticket that reaches into
+/// them.
 const OUTPUT_BYTES: usize = 1_000;
 
-/// What a command has written arrives within this time after its exit. A service that it leaves running keeps the
-/// pipe open.
+/// What a command has written arrives within this time after its exit. A service that it leaves
+/// running keeps the pipe open.
 const OUTPUT_TIME: Duration = Duration::from_millis(20);
 
 /// A running command.
@@ -49,7 +50,8 @@ pub(crate) struct Exit {
 impl Child {
     /// Starts a command. The two functions get its output as it arrives, and must not block.
     ///
-    /// `on_stderr` gets no ticket. `on_stdout` gets the bytes unchanged, because they may be a reply.
+    /// `on_stderr` gets no ticket. `on_stdout` gets the bytes unchanged, because they may be a
+    /// reply.
     pub(crate) fn start(
         command: &mut Command,
         on_stdout: impl FnMut(&[u8]) + Send + 'static,
@@ -126,8 +128,8 @@ impl Exit {
     }
 }
 
-/// The end of what a process writes. It is read as long as somebody writes, so that a service that a command leaves
-/// running can go on to write.
+/// The end of what a process writes. It is read as long as somebody writes, so that a service that
+/// a command leaves running can go on to write.
 struct Output {
     last: Arc<Mutex<Vec<u8>>>,
     reader: JoinHandle<()>,

@@ -15,7 +15,8 @@ pub(crate) struct Process {
     pub(super) parent: i32,
     pub(super) group: i32,
     pub(super) session: i32,
-    /// Clock ticks between the boot and its start. A later process with the same id has another value.
+    /// Clock ticks between the boot and its start. A later process with the same id has another
+    /// value.
     pub(super) started_ticks: u64,
     is_zombie: bool,
     name: String,
@@ -54,8 +55,9 @@ impl Process {
         })
     }
 
-    /// The other processes that hold the lock on this file, and have `subcommand` as their first argument. The children of
-    /// this process are left out, because they share its lock once it has taken that.
+    /// The other processes that hold the lock on this file, and have `subcommand` as their first
+    /// argument. The children of this process are left out, because they share its lock once it has
+    /// taken that.
     pub(crate) fn lock_holders(path: &Path, subcommand: &str) -> impl Iterator<Item = Process> {
         let own = std::process::id().cast_signed();
         let all = Process::can_be_read().then(Process::all).into_iter().flatten();
@@ -101,8 +103,9 @@ impl Process {
         all.split(|byte| *byte == 0).any(|it| it == variable.as_bytes())
     }
 
-    /// Whether it has one of the pipes with these inode numbers open for writing. Any descriptor counts, because a
-    /// shell moves its output to another descriptor while it runs a redirected command.
+    /// Whether it has one of the pipes with these inode numbers open for writing. Any descriptor
+    /// counts, because a shell moves its output to another descriptor while it runs a redirected
+    /// command.
     pub(super) fn writes_to(&self, pipes: &[u64]) -> bool {
         let targets: Vec<_> = pipes.iter().map(|inode| format!("pipe:[{inode}]")).collect();
         let mut links =
@@ -119,10 +122,12 @@ impl Process {
         Pid::from_raw(self.id).is_some_and(|id| test_kill_process(id) == Err(Errno::PERM))
     }
 
-    /// Sends SIGKILL, unless the id belongs to another process by now. Returns false if that is not permitted.
+    /// Sends SIGKILL, unless the id belongs to another process by now. Returns false if that is not
+    /// permitted.
     pub(crate) fn kill(&self) -> bool {
         let Some(id) = Pid::from_raw(self.id) else { return true };
-        // The descriptor is opened before the check, so the signal reaches the checked process or none.
+        // The descriptor is opened before the check, so the signal reaches the checked process or
+        // none.
         #[cfg(target_os = "linux")]
         if let Ok(handle) = rustix::process::pidfd_open(id, rustix::process::PidfdFlags::empty())
             && (!self.is_running()

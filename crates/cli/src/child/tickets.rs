@@ -1,6 +1,7 @@
 //! Keeps tickets out of the output of a command, which arrives in pieces and need not be text.
 //!
-//! A ticket has the same form as in `headcount::text::redact`. Keys stay, because hashes look like them.
+//! A ticket has the same form as in `headcount::text::redact`. Keys stay, because hashes look like
+//! them.
 
 const PREFIX: &[u8] = b"hc1_";
 const REPLACEMENT: &[u8] = b"[secret]";
@@ -17,14 +18,16 @@ pub(crate) fn without_tickets(log: fn(&[u8])) -> impl FnMut(&[u8]) + Clone + Sen
     move |bytes: &[u8]| filter.write(bytes)
 }
 
-/// Replaces the tickets in a whole text. Call it before cutting the text, which could split a ticket.
+/// Replaces the tickets in a whole text. Call it before cutting the text, which could split a
+/// ticket.
 pub(crate) fn redact_tickets(text: &str) -> String {
     let mut redacted = Vec::with_capacity(text.len());
     Filter::new(|bytes: &[u8]| redacted.extend_from_slice(bytes)).write(text.as_bytes());
     String::from_utf8_lossy(&redacted).into_owned()
 }
 
-/// Moves a cut back to the start of the ticket that it would split. Without its prefix, a ticket is not redacted.
+/// Moves a cut back to the start of the ticket that it would split. Without its prefix, a ticket is
+/// not redacted.
 pub(super) fn cut_before_ticket(bytes: &[u8], cut: usize) -> usize {
     let word = (0..cut).rev().take(HELD_BYTES_MAX).take_while(|at| is_payload(bytes[*at]));
     word.filter(|at| bytes[*at..].starts_with(PREFIX)).min().unwrap_or(cut)

@@ -1,5 +1,5 @@
-//! Events, made from the differences between successive views of a node. A change that is undone between two views is
-//! not seen.
+//! Events, made from the differences between successive views of a node. A change that is undone
+//! between two views is not seen.
 
 use std::collections::BTreeMap;
 

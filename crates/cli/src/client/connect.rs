@@ -51,7 +51,8 @@ impl AgentAddress {
         }
     }
 
-    /// The normal forms of this address. An agent listens on loopback only, so `localhost` is the only host name.
+    /// The normal forms of this address. An agent listens on loopback only, so `localhost` is the
+    /// only host name.
     pub(crate) fn spellings(&self) -> Vec<AgentAddress> {
         match self {
             AgentAddress::Tcp(address) => ["127.0.0.1", "[::1]"]
@@ -111,7 +112,8 @@ pub(crate) async fn connect(address: Option<&AgentAddress>) -> Result<AgentConne
     }
 }
 
-/// Looks up the address of an agent or a node. A slow resolver does not use up the deadline for the answer.
+/// Looks up the address of an agent or a node. A slow resolver does not use up the deadline for the
+/// answer.
 ///
 /// # Errors
 /// The name does not resolve.

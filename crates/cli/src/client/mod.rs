@@ -82,7 +82,8 @@ impl From<RequestError> for Failure {
 }
 
 impl Agent {
-    /// The same agent, never reached over TCP: any user of this host could listen on its port while it is away.
+    /// The same agent, never reached over TCP: any user of this host could listen on its port while
+    /// it is away.
     ///
     /// # Errors
     /// The user has named a TCP address.
@@ -95,8 +96,8 @@ impl Agent {
         Ok(Agent { is_socket_only: true, ..self })
     }
 
-    /// The same agent, for reading its key-value store. Requests allow for the agent's first synchronization, and print a
-    /// warning if the answer may be incomplete.
+    /// The same agent, for reading its key-value store. Requests allow for the agent's first
+    /// synchronization, and print a warning if the answer may be incomplete.
     pub(crate) fn store_reader(&self) -> Agent {
         Agent { reads_store: true, ..self.clone() }
     }
@@ -128,8 +129,8 @@ impl Agent {
         address.map(ToString::to_string).unwrap_or_default()
     }
 
-    /// [`Agent::key`], and the keys of the usual spellings of the same address. The key itself is not normalized,
-    /// because it names files that must be found again after an upgrade.
+    /// [`Agent::key`], and the keys of the usual spellings of the same address. The key itself is
+    /// not normalized, because it names files that must be found again after an upgrade.
     pub(crate) fn keys(&self) -> BTreeSet<String> {
         let spellings = self.address.iter().flat_map(AgentAddress::spellings);
         spellings.map(|it| Agent { address: Some(it), ..*self }.key()).chain([self.key()]).collect()
@@ -282,7 +283,8 @@ impl Agent {
 
         let exchange = async {
             let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-            // This task does the I/O. It ends with the answer, or with an error that the answer reports too.
+            // This task does the I/O. It ends with the answer, or with an error that the answer
+            // reports too.
             tokio::spawn(connection);
             let response = sender.send_request(request).await?;
             // Only a value that was found has an ETag.

@@ -1,8 +1,8 @@
 //! Reads from any node over its gossip port, without joining its cluster.
 //!
-//! Only TCP is used. `diff`, `rtt`, `view --census`, `wait --converged` and the web UI connect to each member directly,
-//! also to members that are listed as down. If the user gives no cluster name, an unencrypted node tells its own, and
-//! counts a rejected frame.
+//! Only TCP is used. `diff`, `rtt`, `view --census`, `wait --converged` and the web UI connect to
+//! each member directly, also to members that are listed as down. If the user gives no cluster
+//! name, an unencrypted node tells its own, and counts a rejected frame.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -34,24 +34,27 @@ const FAILED_MAX: usize = 16;
 
 /// The node to inspect, and the name and keys of its cluster.
 ///
-/// The variables are read only with `--node`, so that those meant for an agent on this host change no other command.
+/// The variables are read only with `--node`, so that those meant for an agent on this host change
+/// no other command.
 #[derive(Clone, clap::Args)]
 pub(crate) struct NodeArgs {
-    /// Reads from the node at this gossip address, such as one embedded in a service, without joining its cluster
+    /// Reads from the node at this gossip address, such as one embedded in a service, without
+    /// joining its cluster
     #[arg(long, value_name = "HOST:PORT", value_parser = input::node)]
     node: Option<String>,
 
-    /// With --node: the name of the cluster. Default: HEADCOUNT_CLUSTER, that of the ticket, that of an unencrypted
-    /// node, or headcount
+    /// With --node: the name of the cluster. Default: HEADCOUNT_CLUSTER, that of the ticket, that
+    /// of an unencrypted node, or headcount
     #[arg(long, value_name = "NAME", requires = "node")]
     cluster: Option<String>,
 
-    /// With --node: the file with the cluster's ticket; - reads the standard input. Default: HEADCOUNT_TICKET_FILE, or
-    /// the ticket in HEADCOUNT_TICKET
+    /// With --node: the file with the cluster's ticket; - reads the standard input. Default:
+    /// HEADCOUNT_TICKET_FILE, or the ticket in HEADCOUNT_TICKET
     #[arg(long, value_name = "FILE", requires = "node")]
     ticket_file: Option<PathBuf>,
 
-    /// With --node: the file with the cluster's keys. Default: HEADCOUNT_KEY_FILE, or the keys in HEADCOUNT_KEYS
+    /// With --node: the file with the cluster's keys. Default: HEADCOUNT_KEY_FILE, or the keys in
+    /// HEADCOUNT_KEYS
     #[arg(long, value_name = "FILE", requires = "node")]
     key_file: Option<PathBuf>,
 }
@@ -60,7 +63,8 @@ pub(crate) struct NodeArgs {
 pub(crate) struct NodeClient {
     /// For the cluster that the user has named, or else for the default one.
     initial: Inspector,
-    /// For the cluster that has answered first. Set from the start if the user has given a name or keys.
+    /// For the cluster that has answered first. Set from the start if the user has given a name or
+    /// keys.
     settled: OnceLock<Inspector>,
     address: String,
     /// The flags that select this node, for commands that the output suggests.
@@ -81,8 +85,8 @@ impl NodeArgs {
         Ok(Some(NodeClient { initial, settled, address, flags: self.flags() }))
     }
 
-    /// The settings as an agent would take them: flags override variables, and files override texts. `None` if
-    /// there are none.
+    /// The settings as an agent would take them: flags override variables, and files override
+    /// texts. `None` if there are none.
     fn settings(&self) -> Result<Option<Builder>, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let path = |flag: &Option<PathBuf>, name: &str| {
@@ -139,7 +143,8 @@ impl NodeClient {
         self.settled.get().unwrap_or(&self.initial)
     }
 
-    /// Asks the node what it knows. If it runs an older release, a problem in its view says what is missing.
+    /// Asks the node what it knows. If it runs an older release, a problem in its view says what is
+    /// missing.
     ///
     /// # Errors
     /// The node does not answer, or accepts none of the keys.
@@ -162,8 +167,8 @@ impl NodeClient {
         Ok(found)
     }
 
-    /// The node's history of one member, or of all members. Call it after a request for the view, which finds the
-    /// cluster's name. Says on the standard error if members are omitted.
+    /// The node's history of one member, or of all members. Call it after a request for the view,
+    /// which finds the cluster's name. Says on the standard error if members are omitted.
     ///
     /// # Errors
     /// The node does not answer, or runs an older release.
@@ -187,7 +192,8 @@ impl NodeClient {
         Ok(history)
     }
 
-    /// What a member of `view` sees. This client asks that member itself, even if it is listed as down.
+    /// What a member of `view` sees. This client asks that member itself, even if it is listed as
+    /// down.
     ///
     /// # Errors
     /// The member is unknown or has left, or does not answer.
@@ -285,8 +291,9 @@ impl Asker for NodeClient {
     }
 }
 
-/// Whether `answer`, from the address of a member that is down in `view`, shows that the member still runs in a part of
-/// that cluster. A process that waits to rejoin does not, nor does one that has started another cluster of the same name.
+/// Whether `answer`, from the address of a member that is down in `view`, shows that the member
+/// still runs in a part of that cluster. A process that waits to rejoin does not, nor does one that
+/// has started another cluster of the same name.
 fn still_runs(member: &MemberView, view: &View, answer: &View) -> bool {
     let listed = |name: &str| answer.members.iter().find(|it| it.name == name);
     let is_same_life = listed(&member.name).is_some_and(|own| own.generation == member.generation);

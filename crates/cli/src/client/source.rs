@@ -111,7 +111,8 @@ impl Source {
         Ok((view, health, doubt))
     }
 
-    /// The agent's notes on its configuration. They are no problems, so a failed request counts as none.
+    /// The agent's notes on its configuration. They are no problems, so a failed request counts as
+    /// none.
     pub(crate) async fn notes(&self) -> Vec<String> {
         let Source::Agent(agent) = self else { return Vec::new() };
         agent.get("/v1/health").await.map(|it: AgentHealth| it.notes).unwrap_or_default()
@@ -126,7 +127,8 @@ impl Source {
         }
     }
 
-    /// What a member of `view` sees. Also fails if that member does not answer. An agent asks only live members.
+    /// What a member of `view` sees. Also fails if that member does not answer. An agent asks only
+    /// live members.
     pub(crate) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
         match self {
             Source::Agent(agent) => {

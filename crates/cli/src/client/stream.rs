@@ -12,15 +12,17 @@ use crate::client::{Agent, DEADLINE, RequestError};
 use crate::failure::Failure;
 use crate::output;
 
-/// The agent sends at least a comment every 5 s. A stream ends after this many waits in a row without data. One long
-/// wait would also expire during a pause of the whole host, before the agent can send again.
+/// The agent sends at least a comment every 5 s. A stream ends after this many waits in a row
+/// without data. One long wait would also expire during a pause of the whole host, before the agent
+/// can send again.
 const SILENT_WAITS: u32 = 5;
 const WAIT: Duration = Duration::from_secs(3);
 
 /// How long to wait for an agent that restarts.
 pub(crate) const RETRY_FOR: Duration = Duration::from_secs(30);
 
-/// Passes the data of each event at `path` to `show`. Continues where it was if the connection breaks.
+/// Passes the data of each event at `path` to `show`. Continues where it was if the connection
+/// breaks.
 ///
 /// # Errors
 /// No agent answers, or `show` fails.

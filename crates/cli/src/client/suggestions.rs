@@ -4,8 +4,8 @@ use headcount::Problem;
 
 use crate::show::command::{in_backticks, unquoted, with_flags};
 
-/// The suggested commands that take `--agent` and `--node`. A remedy names `doctor`, `lead` and `agent` only for use on
-/// another host, so they are in neither list.
+/// The suggested commands that take `--agent` and `--node`. A remedy names `doctor`, `lead` and
+/// `agent` only for use on another host, so they are in neither list.
 const READING: [&str; 6] = ["explain", "health", "members", "report", "rtt", "view"];
 
 /// The suggested commands that take only `--agent`.
@@ -32,7 +32,8 @@ impl Flags<'_> {
         }
     }
 
-    /// Adds the flags to each command in backticks that takes them, and says if a command needs an agent instead.
+    /// Adds the flags to each command in backticks that takes them, and says if a command needs an
+    /// agent instead.
     pub(crate) fn add_to(self, text: &str) -> String {
         let mut result = String::new();
         let mut copied = 0;
@@ -43,7 +44,8 @@ impl Flags<'_> {
             let name = arguments.split(' ').next().unwrap_or_default();
             let (is_reading, is_agent_only) = (READING.contains(&name), AGENT_ONLY.contains(&name));
             let (command, flags) = match (self, unquoted(command, " --node ").next()) {
-                // The node's own address lacks the keys, and any forwarded port, that the user has given.
+                // The node's own address lacks the keys, and any forwarded port, that the user has
+                // given.
                 (Flags::Node(flags), Some(at)) if is_reading => (&command[..at], flags),
                 (Flags::Node(flags), None) if is_reading => (command, flags),
                 (Flags::Agent(flags), None) if is_reading || is_agent_only => (command, flags),

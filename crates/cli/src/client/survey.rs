@@ -1,12 +1,14 @@
 //! Collects the views of a cluster's members, for the census, `wait` and the web UI.
 //!
-//! A partition shows only in the answers of members that are listed as down, so a survey can ask them too.
+//! A partition shows only in the answers of members that are listed as down, so a survey can ask
+//! them too.
 //!
-//! Only a survey with `--node` does that, because an agent is itself cut off from the other side. It asks the 32
-//! members that failed last, for 0.9 s, and then the live members of any side that it finds. An answer counts only if
-//! it comes from a joined member of that name and cluster, which has the listed generation or knows the inspected node.
-//! In the JSON of a census, `down_members` has the numbers `asked` and `not_asked`. Its list `not_joined` names the
-//! members that run but have not joined.
+//! Only a survey with `--node` does that, because an agent is itself cut off from the other side.
+//! It asks the 32 members that failed last, for 0.9 s, and then the live members of any side that
+//! it finds. An answer counts only if it comes from a joined member of that name and cluster, which
+//! has the listed generation or knows the inspected node. In the JSON of a census, `down_members`
+//! has the numbers `asked` and `not_asked`. Its list `not_joined` names the members that run but
+//! have not joined.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,19 +29,22 @@ const ASKED_AT_ONCE: usize = 16;
 /// At most this many of the members that are listed as down are asked, all at once.
 pub(crate) const DOWN_ASKED_MAX: usize = 32;
 
-/// How long a member that is listed as down may take to answer. Dead members thus cost a command less than a second.
+/// How long a member that is listed as down may take to answer. Dead members thus cost a command
+/// less than a second.
 pub(crate) const DOWN_DEADLINE: Duration = Duration::from_millis(900);
 
 /// Asks members for their views.
 pub(crate) trait Asker: Sync {
-    /// What `member` sees. `view` is that of the surveyed node. `None` if the member does not answer.
+    /// What `member` sees. `view` is that of the surveyed node. `None` if the member does not
+    /// answer.
     fn ask<'a>(
         &'a self,
         view: &'a View,
         member: &'a MemberView,
     ) -> BoxFuture<'a, Option<VersionedView>>;
 
-    /// Whether members that are listed as down can be asked. A node cannot ask them, because it is cut off itself.
+    /// Whether members that are listed as down can be asked. A node cannot ask them, because it is
+    /// cut off itself.
     fn reaches_down_members(&self) -> bool;
 }
 
@@ -96,8 +101,8 @@ impl<'a> Survey<'a> {
         survey
     }
 
-    /// Also asks the members that have failed last, if the asker can. Returns how many it asks, and how many more there
-    /// are.
+    /// Also asks the members that have failed last, if the asker can. Returns how many it asks, and
+    /// how many more there are.
     pub(crate) fn ask_down_members(&mut self) -> (usize, usize) {
         if !self.asker.reaches_down_members() {
             return (0, 0);
@@ -120,7 +125,8 @@ impl<'a> Survey<'a> {
         (down.len(), omitted)
     }
 
-    /// The next answer, which is in `views` by now. A member that is listed as down and proves nothing gives none.
+    /// The next answer, which is in `views` by now. A member that is listed as down and proves
+    /// nothing gives none.
     pub(crate) async fn next(&mut self) -> Option<Answer> {
         loop {
             if self.waiting.is_empty() && self.running.is_empty() {
@@ -225,7 +231,8 @@ mod tests {
         }
     }
 
-    /// The members n1 and following, each at its own address. A higher number has changed its status earlier.
+    /// The members n1 and following, each at its own address. A higher number has changed its
+    /// status earlier.
     fn members(count: u16, status: impl Fn(u16) -> &'static str) -> Vec<MemberView> {
         let numbered = |number: u16| MemberView {
             address: ([127, 0, 0, 1], number).into(),

@@ -1,4 +1,5 @@
-//! `headcount join`, `leave`, `drain`, `undrain`, `tag` and `set`: changes of the agent's member and of the detector.
+//! `headcount join`, `leave`, `drain`, `undrain`, `tag` and `set`: changes of the agent's member
+//! and of the detector.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +31,8 @@ pub(crate) struct DrainArgs {
     #[command(flatten)]
     agent: Agent,
 
-    /// Keeps the member drained across restarts and reboots, until `headcount undrain`. The agent needs --state
+    /// Keeps the member drained across restarts and reboots, until `headcount undrain`. The agent
+    /// needs --state
     #[arg(long)]
     persist: bool,
 }

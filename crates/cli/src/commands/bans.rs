@@ -23,7 +23,8 @@ use crate::show::table;
 use crate::show::terminal::{Terminal, say};
 use crate::{input, output};
 
-/// How long `headcount forget` bans a name in a cluster with older releases: long enough for all members to notice.
+/// How long `headcount forget` bans a name in a cluster with older releases: long enough for all
+/// members to notice.
 const FORGET_FOR: Duration = Duration::from_secs(60);
 
 /// The reason of such a ban.
@@ -171,7 +172,8 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     }
 
     let is_member = view.members.iter().any(|member| member.name == name);
-    // An older agent names a member without a record only in its problems, whose list may be cut short.
+    // An older agent names a member without a record only in its problems, whose list may be cut
+    // short.
     let is_missing = view.problems.iter().any(|problem| {
         problem.about.as_ref() == Some(&name) || problem.is(ProblemKind::MoreMembers)
     });
@@ -195,7 +197,8 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     say(&format!("{name} is forgotten{}", ban_notice(&agent).await?))
 }
 
-/// A member that is no longer missing may appear in the history or in the state file. Its address may still be contacted.
+/// A member that is no longer missing may appear in the history or in the state file. Its address
+/// may still be contacted.
 async fn is_remembered(agent: &Agent, name: &str) -> Result<bool, Failure> {
     let report: ReportView = agent.get("/v1/report").await?;
     let health: AgentHealth = agent.get("/v1/health").await?;
@@ -203,7 +206,8 @@ async fn is_remembered(agent: &Agent, name: &str) -> Result<bool, Failure> {
         || health.remembered_peers.iter().any(|peer| peer == name))
 }
 
-/// With older releases, each forgotten member takes one of a limited number of bans, so a long list waits for bans to end.
+/// With older releases, each forgotten member takes one of a limited number of bans, so a long list
+/// waits for bans to end.
 async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure> {
     let mut pending = down(agent).await?;
     if pending.is_empty() {
@@ -246,7 +250,8 @@ async fn forget_all_down(agent: &Agent, consent: &Consent) -> Result<(), Failure
     }
 }
 
-/// The names of the members that are down. An agent that is alone expects them even after their records have expired.
+/// The names of the members that are down. An agent that is alone expects them even after their
+/// records have expired.
 async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
     let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
     let down = view.members.iter().filter(|member| State::of(member) == State::Down);
@@ -254,7 +259,8 @@ async fn down(agent: &Agent) -> Result<BTreeSet<String>, Failure> {
     Ok(down.map(|member| &member.name).chain(silent).cloned().collect())
 }
 
-/// A peer from the state file may run behind a partition or a firewall, so the operator must name it.
+/// A peer from the state file may run behind a partition or a firewall, so the operator must name
+/// it.
 async fn suggest_remaining(agent: &Agent) -> Result<(), Failure> {
     let ViewWithVitals { absent_peers, .. } = agent.get("/v1/view").await?;
     absent_peers.names(&[Absence::Saved, Absence::Refused]).try_for_each(|name| {
@@ -264,7 +270,8 @@ async fn suggest_remaining(agent: &Agent) -> Result<(), Failure> {
     })
 }
 
-/// Returns the names that are forgotten. An agent of release 0.1.3 or older bans as many as it has room for.
+/// Returns the names that are forgotten. An agent of release 0.1.3 or older bans as many as it has
+/// room for.
 async fn forget_names(agent: &Agent, names: &[String]) -> Result<Vec<String>, Failure> {
     let request = Forget { names: names.to_vec() };
     match agent.send_for(Method::POST, "/v1/forget", &request, DEADLINE).await {

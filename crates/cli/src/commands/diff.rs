@@ -1,7 +1,7 @@
 //! `headcount diff`: how the views of two members differ.
 //!
-//! With `--json`, a difference has the two versions in `one_version` and `other_version`. `newer` is `one`, `other` or
-//! `both`.
+//! With `--json`, a difference has the two versions in `one_version` and `other_version`. `newer`
+//! is `one`, `other` or `both`.
 
 use std::collections::BTreeMap;
 
@@ -169,8 +169,8 @@ fn order(found: &[Difference<'_>], one: &VersionedView, other: &VersionedView) -
     })
 }
 
-/// The members that two views show differently. Members that neither believes alive do not count: their records
-/// expire at different times.
+/// The members that two views show differently. Members that neither believes alive do not count:
+/// their records expire at different times.
 fn differences<'a>(here: &'a VersionedView, there: &'a VersionedView) -> Vec<Difference<'a>> {
     let (one, other) = (&here.view.members, &there.view.members);
     let mut members: BTreeMap<&str, (Option<&MemberView>, Option<&MemberView>)> = BTreeMap::new();

@@ -34,7 +34,8 @@ pub(crate) struct Args {
     #[command(flatten)]
     source: SourceArgs,
 
-    /// Prints events as they happen, until Ctrl-C. With --node, it polls twice a second, and misses shorter changes
+    /// Prints events as they happen, until Ctrl-C. With --node, it polls twice a second, and misses
+    /// shorter changes
     #[arg(long, short)]
     follow: bool,
 

@@ -45,7 +45,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 
     let vitals = vitals.of(&name, &view);
     let member = view.members.iter().find(|member| member.name == name);
-    // Once the record of a missing member has expired, an older agent names it only in its problems.
+    // Once the record of a missing member has expired, an older agent names it only in its
+    // problems.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
     let checks = match (member.filter(|member| State::of(member).is_live()), &source) {
         (Some(member), Source::Agent(agent)) => Some(Checks::ask(agent, member).await),
@@ -125,7 +126,8 @@ fn text(
         None => summary::findings(view).iter().map(|finding| terminal.wrap(finding, 2)).collect(),
     };
 
-    // A node whose view cannot be trusted is not shown as up. The record may belong to another process with its name.
+    // A node whose view cannot be trusted is not shown as up. The record may belong to another
+    // process with its name.
     if is_sure(view) || *name != view.node {
         let sign = state.sign().to_string();
         let sentence = terminal.wrap(&format!("{sign} {}", sentence(member)), 2);

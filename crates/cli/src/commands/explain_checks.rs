@@ -1,7 +1,7 @@
 //! The part of `headcount explain` that says why a live member serves or does not.
 //!
-//! With `--json`, the checks are in `checks`, or `checks_error` says why there are none. Neither form shows
-//! credentials, headers, a query or a reply's body.
+//! With `--json`, the checks are in `checks`, or `checks_error` says why there are none. Neither
+//! form shows credentials, headers, a query or a reply's body.
 
 use headcount::inspector::VitalsView;
 use headcount::text::escape_controls;

@@ -1,4 +1,5 @@
-//! What operators and scripts ask of a group: `resign`, `pause`, `resume`, `value` and `lead --accept-loss`.
+//! What operators and scripts ask of a group: `resign`, `pause`, `resume`, `value` and
+//! `lead --accept-loss`.
 
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::show::format::list;
 /// How long a command waits for an answer, and then for its effect.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long `resign --to` waits for the next leader. A demotion and an election can each take longer than a lease.
+/// How long `resign --to` waits for the next leader. A demotion and an election can each take
+/// longer than a lease.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a waiting command asks for the status.
@@ -39,13 +41,15 @@ impl Group {
     /// Asks again while the agent or its voters restart. An order that arrives twice does no harm.
     async fn order(&self, order: Order) -> Result<Status, Failure> {
         let until = Instant::now() + WAIT_TIMEOUT;
-        // Only on a terminal, because a script may capture the standard error together with the answer.
+        // Only on a terminal, because a script may capture the standard error together with the
+        // answer.
         let mut must_announce_wait = stderr().is_terminal();
         let mut is_repeated = false;
         loop {
             match self.send_order(&order).await {
                 Err(Failure::NoAnswer(_)) if Instant::now() < until => is_repeated = true,
-                // An unanswered attempt may have elected a leader, and the voters refuse this order while there is one.
+                // An unanswered attempt may have elected a leader, and the voters refuse this order
+                // while there is one.
                 Err(refusal @ Failure::Input(_)) if is_repeated && order == Order::AcceptLoss => {
                     let status = Box::pin(self.order(Order::Look)).await?;
                     return if status.leader.is_some() { Ok(status) } else { Err(refusal) };
@@ -102,8 +106,8 @@ impl Group {
         status.is_ok_and(|status| status.rule.is_some_and(|rule| rule.sync == 0))
     }
 
-    /// Waits until the chosen replica, or any replica, has caught up. A switchover to a replica that lags would only
-    /// interrupt the service: the voters do not promote it.
+    /// Waits until the chosen replica, or any replica, has caught up. A switchover to a replica
+    /// that lags would only interrupt the service: the voters do not promote it.
     async fn wait_for_replica(&self, to: Option<&str>) -> Result<(), Failure> {
         let first = self.order(Order::Look).await?;
         let goal = first.leader.as_ref().and_then(|leader| first.members.get(leader)?.position);
@@ -121,7 +125,8 @@ impl Group {
     }
 }
 
-/// The lag in bytes and the name of the best successor, unless it has reached `goal` and keeps up with the leader.
+/// The lag in bytes and the name of the best successor, unless it has reached `goal` and keeps up
+/// with the leader.
 fn lagging<'a>(status: &'a Status, to: Option<&str>, goal: Position) -> Option<(u64, &'a str)> {
     let successors = status.members.iter().filter(|(name, member)| {
         member.stands && status.leader.as_ref() != Some(name) && to.is_none_or(|to| to == *name)
@@ -146,7 +151,8 @@ pub(crate) struct ResignArgs {
 /// Asks a leader to resign.
 ///
 /// # Errors
-/// No agent answers, nobody leads the group, the replicas lag, or the chosen member does not get the seat.
+/// No agent answers, nobody leads the group, the replicas lag, or the chosen member does not get
+/// the seat.
 pub(crate) async fn resign(ResignArgs { of, to }: ResignArgs) -> Result<(), Failure> {
     let group = &of.group;
     if let Some(to) = &to {
@@ -214,8 +220,8 @@ pub(crate) struct ResumeArgs {
     #[arg(long)]
     force: bool,
 
-    /// Deletes the leadership and the values of the group. Stop every `headcount lead` first. The services are not
-    /// changed
+    /// Deletes the leadership and the values of the group. Stop every `headcount lead` first. The
+    /// services are not changed
     #[arg(long, conflicts_with = "force")]
     forget: bool,
 }
@@ -227,7 +233,8 @@ pub(crate) struct ResumeArgs {
 pub(crate) async fn resume(ResumeArgs { of, force, forget }: ResumeArgs) -> Result<(), Failure> {
     let group = &of.group;
     if of.order(Order::Look).await? == Status::default() {
-        // This is no error, because a script may resume a group before its first candidate has started.
+        // This is no error, because a script may resume a group before its first candidate has
+        // started.
         return output::line(&format!(
             "{group} is not paused, and has no leader and no candidate; check its name"
         ));

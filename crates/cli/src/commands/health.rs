@@ -114,7 +114,8 @@ fn unreplaced(health: &HealthView) -> usize {
     health.missing.saturating_sub(replaced_count(&health.problems))
 }
 
-/// The level that the counts call for, if the reported level is better. That lasts a second after a crash.
+/// The level that the counts call for, if the reported level is better. That lasts a second after a
+/// crash.
 fn pending_level(health: &HealthView) -> Option<HealthLevel> {
     let rank = |level: &str| {
         ["HEALTHY", "DEGRADED", "CRITICAL", "FAILED"].iter().position(|it| *it == level)
@@ -212,7 +213,8 @@ pub(crate) fn text(
     lines.join("\n")
 }
 
-/// The problems and what to do. Successive problems of one kind with the same remedy show it once, after the last.
+/// The problems and what to do. Successive problems of one kind with the same remedy show it once,
+/// after the last.
 fn describe_all(problems: &[Problem], members: &[MemberView], terminal: &Terminal) -> Vec<String> {
     let mut lines = Vec::new();
     for run in problems.chunk_by(|one, next| (&one.kind, &one.remedy) == (&next.kind, &next.remedy))

@@ -40,13 +40,13 @@ pub(crate) struct TicketArgs {
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
 
-    /// Starts from the ticket in this file, and changes what the other options name. Alone, it prints the contents of
-    /// the ticket as a key file
+    /// Starts from the ticket in this file, and changes what the other options name. Alone, it
+    /// prints the contents of the ticket as a key file
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
 
-    /// Address of a member to join through; may be repeated. Include the first member. Optional with --key-file,
-    /// for agents that have another source of seeds
+    /// Address of a member to join through; may be repeated. Include the first member. Optional
+    /// with --key-file, for agents that have another source of seeds
     #[arg(
         long,
         value_name = "HOST:PORT",

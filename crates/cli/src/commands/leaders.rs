@@ -1,4 +1,5 @@
-//! `headcount leaders`: the leader of each group, the lag of its replicas, and what the group waits for.
+//! `headcount leaders`: the leader of each group, the lag of its replicas, and what the group waits
+//! for.
 
 use headcount::view::View;
 use headcount::{Problem, ProblemKind};
@@ -14,7 +15,8 @@ use crate::show::format::moment;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 
-/// The kinds of the agent's problems that concern leaders, and are not among the warnings of a group or a leader.
+/// The kinds of the agent's problems that concern leaders, and are not among the warnings of a
+/// group or a leader.
 const PROBLEMS: [ProblemKind; 5] = [
     ProblemKind::NoLeader,
     ProblemKind::Voters,
@@ -32,7 +34,8 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
 
-    /// With --json, prints the groups that have positions or are paused: lag, and the hosts that they wait for
+    /// With --json, prints the groups that have positions or are paused: lag, and the hosts that
+    /// they wait for
     #[arg(long, requires = "json")]
     groups: bool,
 }

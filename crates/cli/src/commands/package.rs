@@ -18,7 +18,8 @@ pub(crate) struct CompletionsArgs {
 /// The flags of `headcount man`.
 #[derive(clap::Args)]
 pub(crate) struct ManArgs {
-    /// Writes one page for each command to this directory, instead of the main page to the standard output
+    /// Writes one page for each command to this directory, instead of the main page to the standard
+    /// output
     directory: Option<PathBuf>,
 }
 

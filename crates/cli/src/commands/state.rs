@@ -1,4 +1,5 @@
-//! `headcount state`: the keys that members write for all others, and shared maps, which any member writes.
+//! `headcount state`: the keys that members write for all others, and shared maps, which any member
+//! writes.
 
 use std::io::{Read, Write};
 use std::time::Duration;

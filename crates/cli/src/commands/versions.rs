@@ -1,6 +1,8 @@
-//! Version vectors for `headcount view --versions` and the prompt of `local`: that of one node, and a comparison of many.
+//! Version vectors for `headcount view --versions` and the prompt of `local`: that of one node, and
+//! a comparison of many.
 //!
-//! With `--json`, `view` has the node's own vector in `versions`, and with `--census` the comparison in `vectors`.
+//! With `--json`, `view` has the node's own vector in `versions`, and with `--census` the
+//! comparison in `vectors`.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +34,8 @@ pub(crate) fn table(versions: &Versions, terminal: &Terminal) -> String {
 /// The version vectors of many nodes. All are compared with that of the first node.
 #[derive(Default)]
 pub(crate) struct VectorCensus {
-    /// Each distinct vector with its nodes, so that the memory does not grow with the square of the cluster's size.
+    /// Each distinct vector with its nodes, so that the memory does not grow with the square of the
+    /// cluster's size.
     vectors: Vec<(Versions, Vec<String>)>,
     silent: BTreeSet<String>,
 }
@@ -99,7 +102,8 @@ impl VectorCensus {
         }
     }
 
-    /// A member that is live in no view does not count, because its tombstones expire at different times.
+    /// A member that is live in no view does not count, because its tombstones expire at different
+    /// times.
     fn differing(&self) -> Vec<&str> {
         let entries = self.vectors.iter().flat_map(|(versions, _)| &versions.0);
         let live: BTreeSet<&str> =

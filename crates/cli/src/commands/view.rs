@@ -37,14 +37,15 @@ pub(crate) struct Args {
     #[command(flatten)]
     source: SourceArgs,
 
-    /// Asks every live member for its view and shows who sees whom, instead of comparing only with recently
-    /// contacted peers. With --node, also asks members that are listed as down, which reveals a partition. Exits with 1
-    /// if a live member is silent, or a member lists other live members
+    /// Asks every live member for its view and shows who sees whom, instead of comparing only with
+    /// recently contacted peers. With --node, also asks members that are listed as down, which
+    /// reveals a partition. Exits with 1 if a live member is silent, or a member lists other live
+    /// members
     #[arg(long)]
     census: bool,
 
-    /// Prints the node's version vector. With --census, shows whether the vector of each member is equal, behind, ahead
-    /// or concurrent, and the versions that differ
+    /// Prints the node's version vector. With --census, shows whether the vector of each member is
+    /// equal, behind, ahead or concurrent, and the versions that differ
     #[arg(long)]
     versions: bool,
 
@@ -92,7 +93,8 @@ struct Answers {
 /// Prints how many members hold the same view as a node.
 ///
 /// # Errors
-/// The source does not answer, it is not part of its cluster, or a census found other views or silent members.
+/// The source does not answer, it is not part of its cluster, or a census found other views or
+/// silent members.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
     let ViewWithVitals { mut view, doubt, .. } =
@@ -138,7 +140,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     if is_sure(&view) && !is_wrong { Ok(()) } else { Err(Failure::Reported) }
 }
 
-/// How to find out whether a likely partition is one. `None` without that problem, or if the answers show it.
+/// How to find out whether a likely partition is one. `None` without that problem, or if the
+/// answers show it.
 fn next_step<'a>(view: &'a View, answers: Option<&Answers>) -> Option<&'a str> {
     let problem = partition(view).filter(|_| is_sure(view))?;
     match answers {
@@ -150,7 +153,8 @@ fn next_step<'a>(view: &'a View, answers: Option<&Answers>) -> Option<&'a str> {
     }
 }
 
-/// The version vector of the node that holds `view`. An agent that is no live member tells none, and the heading says why.
+/// The version vector of the node that holds `view`. An agent that is no live member tells none,
+/// and the heading says why.
 async fn own_versions(source: &Source, view: &View) -> Result<Option<Versions>, Failure> {
     match source.versioned_view_of(view, &view.node).await {
         Ok(own) if own.versions.0.is_empty() => {
@@ -161,7 +165,8 @@ async fn own_versions(source: &Source, view: &View) -> Result<Option<Versions>, 
     }
 }
 
-/// The view, with an agent's own census. That one uses datagrams, so it also counts members that TCP does not reach.
+/// The view, with an agent's own census. That one uses datagrams, so it also counts members that
+/// TCP does not reach.
 async fn with_census(source: &Source) -> Result<ViewWithVitals, Failure> {
     match source {
         Source::Agent(agent) => {
@@ -174,7 +179,8 @@ async fn with_census(source: &Source) -> Result<ViewWithVitals, Failure> {
     }
 }
 
-/// The verdict without `--census`. A difference in the sample may be ten periods old, so an agent asks again.
+/// The verdict without `--census`. A difference in the sample may be ten periods old, so an agent
+/// asks again.
 async fn verdict(source: &Source, view: &View) -> String {
     if view.agree < view.of
         && matches!(source, Source::Agent(_))

@@ -1,4 +1,5 @@
-//! `headcount wait`: blocks until a cluster has its members or has converged, or until an agent has caught up.
+//! `headcount wait`: blocks until a cluster has its members or has converged, or until an agent has
+//! caught up.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -20,14 +21,17 @@ use crate::show::summary::distrust;
 use crate::show::terminal::{Terminal, remark};
 use crate::{input, output};
 
-/// The shortest pause between two attempts. After a slow attempt, the pause is as long as the attempt was.
+/// The shortest pause between two attempts. After a slow attempt, the pause is as long as the
+/// attempt was.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// An attempt has at least this time, so that the last one does not blame members that had no time to answer.
+/// An attempt has at least this time, so that the last one does not blame members that had no time
+/// to answer.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
-/// The shortest time between two lines of progress: on a terminal, and in the log of a script that uses `--caught-up`.
+/// The shortest time between two lines of progress: on a terminal, and in the log of a script that
+/// uses `--caught-up`.
 const TERMINAL_INTERVAL: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -50,13 +54,13 @@ pub(crate) struct Args {
     #[arg(long, value_name = "COUNT", value_parser = input::count)]
     members: Option<usize>,
 
-    /// Waits until every live member answers, and all see the same statuses, tags and serving states. With
-    /// --node, it also waits while a member that is listed as down still runs
+    /// Waits until every live member answers, and all see the same statuses, tags and serving
+    /// states. With --node, it also waits while a member that is listed as down still runs
     #[arg(long)]
     converged: bool,
 
-    /// Waits until a rolling restart may stop the next member: this agent has the shared maps and the missing members
-    /// of its peers, and hears all live voters. Implies --members 2
+    /// Waits until a rolling restart may stop the next member: this agent has the shared maps and
+    /// the missing members of its peers, and hears all live voters. Implies --members 2
     #[arg(long, conflicts_with = "node")]
     caught_up: bool,
 

@@ -1,9 +1,11 @@
 //! A copy of the guard's record that a full or cleared `/dev/shm` does not affect.
 //!
-//! `headcount lead` creates a nameless file in memory, and each of its guards inherits that file as its standard output.
-//! Unlike a pipe, the file never fills up while `headcount lead` stalls, and keeps the last record for the next guard.
+//! `headcount lead` creates a nameless file in memory, and each of its guards inherits that file as
+//! its standard output. Unlike a pipe, the file never fills up while `headcount lead` stalls, and
+//! keeps the last record for the next guard.
 //!
-//! Only Linux has such files. There, all guards of a `headcount lead` are of its own release, even after an upgrade.
+//! Only Linux has such files. There, all guards of a `headcount lead` are of its own release, even
+//! after an upgrade.
 
 use std::fs::File;
 use std::io;
@@ -57,7 +59,8 @@ impl Channel {
         file.write_all_at(format!("{text:RECORD_BYTES$}").as_bytes(), 0)
     }
 
-    /// The newer of this record and the lock file's, which the guard of another `headcount lead` may have written.
+    /// The newer of this record and the lock file's, which the guard of another `headcount lead`
+    /// may have written.
     pub(super) fn latest(&self, lock_file: &Path) -> Option<Written> {
         lock::read(lock_file).into_iter().chain(self.read()).max_by_key(|written| written.at)
     }

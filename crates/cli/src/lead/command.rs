@@ -20,8 +20,8 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
 
-    /// Command that prints the service's priority as a number. The candidate with the highest number leads next. A
-    /// service whose command fails does not compete
+    /// Command that prints the service's priority as a number. The candidate with the highest
+    /// number leads next. A service whose command fails does not compete
     #[arg(long, value_name = "COMMAND")]
     fitness: Option<String>,
 
@@ -29,9 +29,9 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "NUMBER", requires = "fitness", allow_negative_numbers = true)]
     min_fitness: Option<Fitness>,
 
-    /// Command that prints the replication position: `TIMELINE OFFSET`, followed by `primary` if the service accepts
-    /// writes. The most up-to-date host leads next. With HEADCOUNT_VACANT=1, it must first stop replicating from the
-    /// old leader
+    /// Command that prints the replication position: `TIMELINE OFFSET`, followed by `primary` if
+    /// the service accepts writes. The most up-to-date host leads next. With HEADCOUNT_VACANT=1, it
+    /// must first stop replicating from the old leader
     #[arg(long, value_name = "COMMAND", conflicts_with = "fitness", requires_all = ["hosts", "state"])]
     position: Option<String>,
 
@@ -39,8 +39,8 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', requires = "position")]
     hosts: Vec<String>,
 
-    /// Number of replicas that must have a write before the leader acknowledges it. A host that may lack such a write
-    /// is not promoted
+    /// Number of replicas that must have a write before the leader acknowledges it. A host that may
+    /// lack such a write is not promoted
     #[arg(long, value_name = "COUNT", requires = "position")]
     sync: Option<usize>,
 
@@ -48,13 +48,14 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "BYTES", requires = "position")]
     max_lag: Option<u64>,
 
-    /// Command that makes the service the leader. HEADCOUNT_TOKEN has its token. With --position, HEADCOUNT_TIMELINE
-    /// has the timeline to begin
+    /// Command that makes the service the leader. HEADCOUNT_TOKEN has its token. With --position,
+    /// HEADCOUNT_TIMELINE has the timeline to begin
     #[arg(long, value_name = "COMMAND")]
     on_promote: Option<String>,
 
-    /// Command that ends its leadership. May run several times, also for a service that does not lead.
-    /// HEADCOUNT_REASON is start, resign, stop, unhealthy or lost. HEADCOUNT_TIME_LEFT_MS says how long it has
+    /// Command that ends its leadership. May run several times, also for a service that does not
+    /// lead. HEADCOUNT_REASON is start, resign, stop, unhealthy or lost. HEADCOUNT_TIME_LEFT_MS
+    /// says how long it has
     #[arg(long, value_name = "COMMAND")]
     on_demote: Option<String>,
 
@@ -62,17 +63,18 @@ pub(crate) struct Commands {
     #[arg(long, value_name = "COMMAND")]
     on_follow: Option<String>,
 
-    /// Command that stops a service by force if it was not demoted in time, such as `kill -9`. Runs just before another
-    /// member can lead. Without it, a failed demotion can leave two leaders
+    /// Command that stops a service by force if it was not demoted in time, such as `kill -9`. Runs
+    /// just before another member can lead. Without it, a failed demotion can leave two leaders
     #[arg(long, value_name = "COMMAND")]
     fence: Option<String>,
 
-    /// Time limit for each command. A command that exceeds it is killed with its child processes, and counts as failed
+    /// Time limit for each command. A command that exceeds it is killed with its child processes,
+    /// and counts as failed
     #[arg(long, default_value = "5s", value_name = "DURATION", value_parser = input::duration)]
     command_timeout: Duration,
 
-    /// Time limit for --on-follow, which may copy data. The service does not compete while it runs. Default:
-    /// --command-timeout
+    /// Time limit for --on-follow, which may copy data. The service does not compete while it runs.
+    /// Default: --command-timeout
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     follow_timeout: Option<Duration>,
 }
@@ -108,7 +110,8 @@ impl Commands {
         command.as_deref()
     }
 
-    /// A warning if a hook names a program that cannot run. The hooks that are checked here may first run in a failover.
+    /// A warning if a hook names a program that cannot run. The hooks that are checked here may
+    /// first run in a failover.
     pub(super) fn missing_programs(&self) -> Option<String> {
         let hooks = [
             ("--fence", &self.fence),
@@ -127,7 +130,8 @@ impl Commands {
         })
     }
 
-    /// Whether the log gets all of a command's standard error. Commands that rewind or copy data report progress there.
+    /// Whether the log gets all of a command's standard error. Commands that rewind or copy data
+    /// report progress there.
     pub(super) fn logs_stderr(&self, hook: &Hook) -> bool {
         self.position.is_some() && !matches!(hook, Hook::Check(_) | Hook::Position(_))
     }

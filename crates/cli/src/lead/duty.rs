@@ -43,8 +43,8 @@ pub(super) struct DutyFile {
     path: PathBuf,
     /// See [`files::resolve_with_owner`].
     owner: Option<u32>,
-    /// True without `--state`. The default file is in a world-writable folder, and exists only during a pause. It follows no
-    /// symbolic link.
+    /// True without `--state`. The default file is in a world-writable folder, and exists only
+    /// during a pause. It follows no symbolic link.
     is_default: bool,
     pub(super) saved: Duty,
 }

@@ -1,4 +1,5 @@
-//! The guard (watchdog): runs the commands and holds the lease. Demotes the service if `headcount lead` dies.
+//! The guard (watchdog): runs the commands and holds the lease. Demotes the service if
+//! `headcount lead` dies.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -66,7 +67,8 @@ struct Guard {
     /// The lock file was removed, and another guard has locked the new file.
     is_displaced: bool,
     running: Option<(Hook, Running)>,
-    /// The warnings from the last run of `--check` and of `--position`, about missing programs, and about the lock file.
+    /// The warnings from the last run of `--check` and of `--position`, about missing programs, and
+    /// about the lock file.
     warnings: BTreeMap<&'static str, Vec<String>>,
     /// The processes of unfinished hooks that could not be killed.
     survivors: Survivors,
@@ -82,7 +84,8 @@ struct Guard {
 /// At its start, no agent answers. Or the lock or the `--state` file cannot be used.
 pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     log_queue::start(Format::Text)?;
-    // A signal to all processes of a unit must not end the guard: `headcount lead` tells it when to stop.
+    // A signal to all processes of a unit must not end the guard: `headcount lead` tells it when to
+    // stop.
     for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()] {
         signal(kind).map(drop).map_err(|error| Failure::input("signals", error))?;
     }
@@ -92,7 +95,8 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
     let channel = Channel::inherit().map_err(|error| Failure::input("watchdog", error))?;
     let mut orders = BufReader::new(tokio::io::stdin()).lines();
     let resumes = matches!(orders.next_line().await, Ok(Some(order)) if order == RESUME);
-    // The hook of a killed guard holds the lock for a moment. A stop at that moment must still demote the service.
+    // The hook of a killed guard holds the lock for a moment. A stop at that moment must still
+    // demote the service.
     let least_wait = if resumes { lease } else { Duration::ZERO };
 
     let rules = commands.rules(lease);
@@ -162,7 +166,8 @@ pub(crate) async fn guard(args: Args) -> Result<(), Failure> {
 }
 
 /// Opens the `--state` file. A service with a lease record may be the primary, and must be demoted
-/// before the guard exits. An unusable file is then never written, and its error is returned as a value.
+/// before the guard exits. An unusable file is then never written, and its error is returned as a
+/// value.
 fn open_state_or_ignore(
     path: &Path,
     is_default: bool,
@@ -209,8 +214,8 @@ fn open_state(
     Ok((duty, saver))
 }
 
-/// Runs the actions of `service`, and passes events to it. With `may_fail`, the guard exits if the service is demoted
-/// and the agent does not answer the first request.
+/// Runs the actions of `service`, and passes events to it. With `may_fail`, the guard exits if the
+/// service is demoted and the agent does not answer the first request.
 async fn serve(
     mut guard: Guard,
     mut service: Service,
@@ -317,8 +322,9 @@ impl Guard {
         true
     }
 
-    /// Locks a removed lock file again. If another guard has locked it first, that guard lacks the lease's record and
-    /// cannot fence the service. This guard therefore demotes the service before it exits.
+    /// Locks a removed lock file again. If another guard has locked it first, that guard lacks the
+    /// lease's record and cannot fence the service. This guard therefore demotes the service before
+    /// it exits.
     fn restore_lock(&mut self, service: &mut Service) {
         let is_taken = matches!(self.lock.as_mut().map(Lock::restore), Some(Ok(false)));
         // Another user's file must not stop the service. `write` reports all other failures.
@@ -368,7 +374,8 @@ impl Guard {
                 };
                 self.report = Some(Box::pin(async move {
                     if !saver.is_saved_within(report.lease / 2).await {
-                        // Do not confirm a pause that is not on disk, because a restart would lose it.
+                        // Do not confirm a pause that is not on disk, because a restart would lose
+                        // it.
                         report.pause_id = 0;
                     }
                     seats.report(&ReportRequest { report, findings }).await

@@ -5,28 +5,31 @@
 //!                                 └─> sh -c KILL_SWITCH
 //! ```
 //!
-//! The process in the middle has the guard's lock, and ends the command if the guard dies. So nobody gets the lock
-//! while a command of a dead guard still runs. What a command leaves running when it exits is a service: that stays,
-//! and has no lock.
+//! The process in the middle has the guard's lock, and ends the command if the guard dies. So
+//! nobody gets the lock while a command of a dead guard still runs. What a command leaves running
+//! when it exits is a service: that stays, and has no lock.
 //!
-//! `killall -9 headcount` also kills the process in the middle. The kill switch, which has the lock too, then ends its
-//! own process group. The next guard ends the rest of the command before it runs a hook: see [`unfinished`].
+//! `killall -9 headcount` also kills the process in the middle. The kill switch, which has the lock
+//! too, then ends its own process group. The next guard ends the rest of the command before it runs
+//! a hook: see [`unfinished`].
 //!
 //! # Which descendants are killed
-//! These rules also apply to the commands of `watch`, `subscribe`, `serve` and `--seed-command`. The module
-//! `child::descendants` finds the processes.
+//! These rules also apply to the commands of `watch`, `subscribe`, `serve` and `--seed-command`.
+//! The module `child::descendants` finds the processes.
 //!
-//! - A descendant is killed if it is in the hook's session or holds the hook's output, as under `timeout`, `su -c` and
-//!   `runuser -c`. If a command under `su -c` must end with the hook, do not redirect or capture both of its outputs.
-//! - A descendant is left running as a service if it has its own session and redirected output, as from
-//!   `pg_ctl -l FILE start`. It is still killed if it keeps a copy of the output, as after `exec 3>&1`.
-//! - A descendant that `lead` may not signal, as under `sudo`, is left running. The log and `doctor` name it. No
-//!   demotion or fence waits for it.
+//! - A descendant is killed if it is in the hook's session or holds the hook's output, as under
+//!   `timeout`, `su -c` and `runuser -c`. If a command under `su -c` must end with the hook, do not
+//!   redirect or capture both of its outputs.
+//! - A descendant is left running as a service if it has its own session and redirected output, as
+//!   from `pg_ctl -l FILE start`. It is still killed if it keeps a copy of the output, as after
+//!   `exec 3>&1`.
+//! - A descendant that `lead` may not signal, as under `sudo`, is left running. The log and
+//!   `doctor` name it. No demotion or fence waits for it.
 //!
 //! Without `/proc`, as on macOS, only the hook's process group is killed.
 //!
-//! On a busy host, descendants may survive, because `lead` waits only 200 ms to find them. `watch`, `subscribe`, `serve`
-//! and the agent wait up to 3 s before they exit.
+//! On a busy host, descendants may survive, because `lead` waits only 200 ms to find them. `watch`,
+//! `subscribe`, `serve` and the agent wait up to 3 s before they exit.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -50,8 +53,8 @@ const LINES: usize = 3;
 /// How often the process in the middle checks that the guard is still its parent.
 const PARENT_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 
-/// Kills its process group when its standard input closes. It is a shell script that does not name this program, so
-/// that killing processes by that name spares it.
+/// Kills its process group when its standard input closes. It is a shell script that does not name
+/// this program, so that killing processes by that name spares it.
 const KILL_SWITCH: &str = "trap '' HUP INT QUIT TERM; read -r line; kill -s KILL 0";
 
 /// A running command.
@@ -61,7 +64,8 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Starts a command with these variables. With `logs_stderr`, its standard error is copied to the log.
+    /// Starts a command with these variables. With `logs_stderr`, its standard error is copied to
+    /// the log.
     pub(super) fn start(
         command: &str,
         variables: &[(&str, String)],
@@ -96,7 +100,8 @@ impl Running {
         Err(format!("{failure}{colon}{last}"))
     }
 
-    /// The warnings of a command that has ended. `None` if it was killed, and so may not have written them.
+    /// The warnings of a command that has ended. `None` if it was killed, and so may not have
+    /// written them.
     pub(super) fn warnings(&mut self) -> Option<Vec<String>> {
         self.child.exit_code()?;
         Some(self.warnings.lock().unwrap_or_else(PoisonError::into_inner).finish())
@@ -113,8 +118,8 @@ impl Running {
     }
 }
 
-/// `headcount lead-hook`: runs a command, and ends it with its descendants if the guard has died. Returns the exit
-/// code.
+/// `headcount lead-hook`: runs a command, and ends it with its descendants if the guard has died.
+/// Returns the exit code.
 pub(crate) fn run_command(command: &str, record: Option<&Path>) -> io::Result<u8> {
     /// Held by the thread that decides whether the command has finished or is killed.
     static OUTCOME: Mutex<()> = Mutex::new(());
@@ -130,7 +135,8 @@ pub(crate) fn run_command(command: &str, record: Option<&Path>) -> io::Result<u8
     std::thread::spawn(move || {
         let output = io::stderr();
         let mut events = [PollFd::new(&output, PollFlags::empty())];
-        // Linux reports at once that the reader of a pipe has gone. macOS does not, so the parent is checked as well.
+        // Linux reports at once that the reader of a pipe has gone. macOS does not, so the parent
+        // is checked as well.
         while !matches!(poll(&mut events, Some(&PARENT_INTERVAL)), Ok(1..)) {
             let parent = getppid();
             if parent != guard || parent.is_some_and(Pid::is_init) {

@@ -11,8 +11,8 @@ use headcount_state::Time;
 use rustix::fs::{FlockOperation, OFlags, flock};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Where all users may create files that are gone after a restart of the host. Units and containers often have a `/tmp`
-/// of their own.
+/// Where all users may create files that are gone after a restart of the host. Units and containers
+/// often have a `/tmp` of their own.
 const FOLDERS: [&str; 2] = ["/dev/shm", "/tmp"];
 
 /// The files of an agent and a group.
@@ -20,8 +20,8 @@ const FOLDERS: [&str; 2] = ["/dev/shm", "/tmp"];
 pub(super) struct Paths {
     /// Locked by `headcount lead`, whoever runs it.
     pub(super) program: PathBuf,
-    /// Locked by the processes that run commands. Records the lease that the service may still hold. Each user has a
-    /// separate file, because other users must not write it.
+    /// Locked by the processes that run commands. Records the lease that the service may still
+    /// hold. Each user has a separate file, because other users must not write it.
     pub(super) commands: PathBuf,
     /// Records the agent's last known member.
     pub(super) member: PathBuf,
@@ -72,8 +72,8 @@ impl Lock {
         }
     }
 
-    /// Creates and locks the file again if it was removed, as logind does at a user's last logout. Returns false if
-    /// another process was faster.
+    /// Creates and locks the file again if it was removed, as logind does at a user's last logout.
+    /// Returns false if another process was faster.
     pub(super) fn restore(&mut self) -> io::Result<bool> {
         if self.is_removed() {
             let Some(lock) = Lock::take(&self.path)? else { return Ok(false) };
@@ -123,7 +123,8 @@ pub(super) fn read(path: &Path) -> Option<Written> {
     read_text(path)?.parse().ok()
 }
 
-/// What a process of this user has written into its locked file. The process may write at the same time.
+/// What a process of this user has written into its locked file. The process may write at the same
+/// time.
 pub(super) fn read_text(path: &Path) -> Option<String> {
     // Others may create files in that folder, too.
     if fs::symlink_metadata(path).ok()?.uid() != rustix::process::geteuid().as_raw() {

@@ -1,12 +1,12 @@
-//! Keeps away a second `headcount lead` that reaches the same member by another address, such as its port instead of
-//! its socket.
+//! Keeps away a second `headcount lead` that reaches the same member by another address, such as
+//! its port instead of its socket.
 //!
-//! A second `lead` for the same member and group exits with 2. The locks that detect it are in `/dev/shm`, where any
-//! user can take them.
+//! A second `lead` for the same member and group exits with 2. The locks that detect it are in
+//! `/dev/shm`, where any user can take them.
 //!
-//! If the second `lead` names the agent by another address, it may run `--on-demote` before it exits. This happens if
-//! the agent is down, or if an earlier `lead` at that address was killed. The operator must then restart the first
-//! `lead`.
+//! If the second `lead` names the agent by another address, it may run `--on-demote` before it
+//! exits. This happens if the agent is down, or if an earlier `lead` at that address was killed.
+//! The operator must then restart the first `lead`.
 
 use std::time::Duration;
 
@@ -22,15 +22,17 @@ use super::seats::Seats;
 use crate::client::{Agent, member_path};
 use crate::failure::Failure;
 
-/// How often the agent is asked who it is. It may start late, or restart with another name or address.
+/// How often the agent is asked who it is. It may start late, or restart with another name or
+/// address.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct MemberLock {
     group: String,
     /// The member, and the lock on it.
     held: Option<(String, Lock)>,
-    /// The file that tells the next start which member to lock if the agent is away. A supervisor keeps restarting a
-    /// refused `headcount lead`, which would otherwise get through during a restart of the agent.
+    /// The file that tells the next start which member to lock if the agent is away. A supervisor
+    /// keeps restarting a refused `headcount lead`, which would otherwise get through during a
+    /// restart of the agent.
     memory: Option<Lock>,
     answers: BoxStream<'static, Option<String>>,
 }
@@ -55,7 +57,8 @@ impl MemberLock {
         let mut own =
             MemberLock { group: group.to_owned(), held: None, memory, answers: answers.boxed() };
         let answer = match lock::read(&paths.commands) {
-            // While the lease of a killed `headcount lead` lasts, no other can lead, and the demotion is urgent.
+            // While the lease of a killed `headcount lead` lasts, no other can lead, and the
+            // demotion is urgent.
             Some(last) if time_since_boot() < last.record.free_at => return Ok(own),
             // The demotion is overdue, so it does not wait for the agent.
             Some(_) => None,
@@ -65,7 +68,8 @@ impl MemberLock {
         if own.lock(member) { Ok(own) } else { Err(already_led(group)) }
     }
 
-    /// Follows the agent's member, and returns if another `headcount lead` has its lock. Cancel safe.
+    /// Follows the agent's member, and returns if another `headcount lead` has its lock. Cancel
+    /// safe.
     pub(super) async fn refused(&mut self) {
         loop {
             let member = self.answers.next().await.flatten();
@@ -75,7 +79,8 @@ impl MemberLock {
         }
     }
 
-    /// Returns false if another process has the lock. A file that cannot be used must not prevent a demotion.
+    /// Returns false if another process has the lock. A file that cannot be used must not prevent a
+    /// demotion.
     fn lock(&mut self, member: Option<String>) -> bool {
         let is_new = |member: &String| self.held.as_ref().is_none_or(|(held, _)| held != member);
         let Some(member) = member.filter(is_new) else { return true };

@@ -1,24 +1,27 @@
 //! `headcount lead`: makes a service on this host the leader of a group, or a follower.
 //!
-//! It runs as two processes. The *guard* runs the commands and holds the lease. `headcount lead` itself replaces a
-//! guard that dies or stalls. If `headcount lead` dies, the guard demotes the service and exits.
+//! It runs as two processes. The *guard* runs the commands and holds the lease. `headcount lead`
+//! itself replaces a guard that dies or stalls. If `headcount lead` dies, the guard demotes the
+//! service and exits.
 //!
-//! The manual calls the guard the *watchdog*, and `ps` shows it as `headcount lead-guard`. It may stall for 0.1 s plus
-//! a tenth of the lease before it is replaced. After repeated stalls, or while the service changes its role, it may
-//! stall for longer. No demotion or fence waits for the log or the `--state` file.
+//! The manual calls the guard the *watchdog*, and `ps` shows it as `headcount lead-guard`. It may
+//! stall for 0.1 s plus a tenth of the lease before it is replaced. After repeated stalls, or while
+//! the service changes its role, it may stall for longer. No demotion or fence waits for the log or
+//! the `--state` file.
 //!
 //! # If both processes die
-//! Nothing demotes the service then. A supervisor must restart `headcount lead` within half a lease, because the fence
-//! hook can be due after 65 % of the lease. If the lease was already running out without renewals, even a prompt restart
-//! of either process may come too late.
+//! Nothing demotes the service then. A supervisor must restart `headcount lead` within half a
+//! lease, because the fence hook can be due after 65 % of the lease. If the lease was already
+//! running out without renewals, even a prompt restart of either process may come too late.
 //!
 //! # If `/dev/shm` is full or cleared
-//! The guard also reports over a [`channel`], and both processes lock removed files again. If the guard of a second
-//! `headcount lead` gets the lock in between, the first demotes the service and exits with 2.
+//! The guard also reports over a [`channel`], and both processes lock removed files again. If the
+//! guard of a second `headcount lead` gets the lock in between, the first demotes the service and
+//! exits with 2.
 //!
 //! # Stopping
-//! On SIGTERM, `headcount lead` demotes the service, and exits within `--command-timeout` plus one lease. If the
-//! demotion fails, it exits with 1, and the guard keeps trying.
+//! On SIGTERM, `headcount lead` demotes the service, and exits within `--command-timeout` plus one
+//! lease. If the demotion fails, it exits with 1, and the guard keeps trying.
 
 mod channel;
 mod command;
@@ -80,24 +83,26 @@ pub(crate) struct Args {
     #[command(flatten)]
     pub(crate) agent: Agent,
 
-    /// Length of the leader's lease: failover after a crash takes up to this long. The same for all candidates
+    /// Length of the leader's lease: failover after a crash takes up to this long. The same for all
+    /// candidates
     #[arg(long, default_value = "3s", value_name = "DURATION", value_parser = input::duration)]
     lease: Duration,
 
     #[command(flatten)]
     pub(crate) commands: Commands,
 
-    /// File that remembers a pause across restarts of this host. Required with --position. Otherwise the default is a
-    /// file in /var/tmp
+    /// File that remembers a pause across restarts of this host. Required with --position.
+    /// Otherwise the default is a file in /var/tmp
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
 
-    /// Lets the most up-to-date running host lead a group that is waiting for other hosts, and exits. Writes that only
-    /// the other hosts have are lost
+    /// Lets the most up-to-date running host lead a group that is waiting for other hosts, and
+    /// exits. Writes that only the other hosts have are lost
     #[arg(long, conflicts_with_all = ["position", "on_promote", "on_demote"])]
     pub(crate) accept_loss: bool,
 
-    /// Demotes the service if a `headcount lead` with the same options was killed, and exits. For ExecStopPost
+    /// Demotes the service if a `headcount lead` with the same options was killed, and exits. For
+    /// ExecStopPost
     #[arg(long, conflicts_with = "accept_loss")]
     cleanup: bool,
 }
@@ -150,7 +155,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             Ok(guard) => guard,
             Err(error) if order == BEGIN => return Err(Failure::input("watchdog", error)),
             Err(error) => {
-                // A hook could not start either. The next guard demotes the service if the lease has expired.
+                // A hook could not start either. The next guard demotes the service if the lease
+                // has expired.
                 say(group, &format!("cannot start the watchdog: {error}"));
                 supervisor.pause().await?;
                 continue;
@@ -241,7 +247,8 @@ impl Supervisor<'_> {
         status.map_err(|error| Failure::input("watchdog", error))
     }
 
-    /// A lost lock is only tried again. The guards' lock decides which `headcount lead` stays, so that not both stop.
+    /// A lost lock is only tried again. The guards' lock decides which `headcount lead` stays, so
+    /// that not both stop.
     fn restore_locks(&mut self) {
         for lock in &mut self.locks {
             let _ = lock.restore();

@@ -19,7 +19,8 @@ use crate::failure::Failure;
 /// How often a follower asks who leads.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// When a leader is gone, a follower asks this often at first. A new primary may accept no writes until it has a replica.
+/// When a leader is gone, a follower asks this often at first. A new primary may accept no writes
+/// until it has a replica.
 const QUICK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The number of polls at [`QUICK_INTERVAL`].
@@ -46,7 +47,8 @@ impl Seats {
         self.agent.get("/v1/health").await.map(|Health { node }| node)
     }
 
-    /// Polls the group's leader and sends it to `to`. Sends `None` if there is no leader, or if this member leads.
+    /// Polls the group's leader and sends it to `to`. Sends `None` if there is no leader, or if
+    /// this member leads.
     pub(super) async fn watch(self, member: String, to: mpsc::Sender<Option<Leader>>) {
         let mut quick_polls = 0;
         loop {
@@ -108,7 +110,8 @@ impl Seats {
         advice.map_err(message)
     }
 
-    /// Shows a warning in `doctor` until this future is dropped. A report would make this host a candidate.
+    /// Shows a warning in `doctor` until this future is dropped. A report would make this host a
+    /// candidate.
     pub(super) async fn keep_warning(self, warning: &str) {
         let path =
             format!("/v1/state/{}?for=5s", escape(&format!("{FINDINGS_PREFIX}{}", self.group)));

@@ -1,7 +1,8 @@
 //! A new guard waits for the lock of an earlier guard, and kills that guard if it has stalled.
 //!
-//! The guard of a dead `headcount lead` normally demotes the service and exits. If it stalls instead, nothing else would
-//! demote or fence the service. The kernel says which processes hold the lock, so the guard may be of any release.
+//! The guard of a dead `headcount lead` normally demotes the service and exits. If it stalls
+//! instead, nothing else would demote or fence the service. The kernel says which processes hold
+//! the lock, so the guard may be of any release.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -21,7 +22,8 @@ use crate::failure::Failure;
 /// How often the guard checks whether the previous guard has exited.
 const LOCK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The subcommands that hold the lock, in the order in which they are killed. A hook normally ends with its guard.
+/// The subcommands that hold the lock, in the order in which they are killed. A hook normally ends
+/// with its guard.
 const HOLDERS: [&str; 2] = ["lead-guard", "lead-hook"];
 
 const PRIMARY_WARNING: &str = "an earlier watchdog has stalled and cannot be ended, so TWO PRIMARIES are possible; stop \
@@ -81,7 +83,8 @@ impl Takeover<'_> {
             {
                 // Another waiting guard must not take this one for the stalled guard.
                 lock.touch();
-                // If the earlier guard has finished its demotion, a stop that has waited for it needs no second one.
+                // If the earlier guard has finished its demotion, a stop that has waited for it
+                // needs no second one.
                 let is_done = is_announced
                     && least_wait.is_zero()
                     && holders.len() == HOLDERS.len()
@@ -126,7 +129,8 @@ impl Takeover<'_> {
     }
 }
 
-/// Searches in a thread of its own, because a process that hangs in the kernel can block the reading of its files in `/proc`.
+/// Searches in a thread of its own, because a process that hangs in the kernel can block the
+/// reading of its files in `/proc`.
 fn kill_holders(path: &Path, group: &str, subcommand: &'static str, seen: Progress) {
     let path = path.to_owned();
     let group = group.to_owned();

@@ -1,5 +1,5 @@
-//! The file that identifies the processes of the running hook. If all processes of `headcount lead` are killed, the
-//! next guard reads it, and kills what is left of the hook.
+//! The file that identifies the processes of the running hook. If all processes of `headcount lead`
+//! are killed, the next guard reads it, and kills what is left of the hook.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -22,7 +22,8 @@ pub(super) fn forget(path: &Path) {
     let _ = std::fs::remove_file(path);
 }
 
-/// Kills the processes of the recorded hook. The caller has the lock, so nobody waits for that hook.
+/// Kills the processes of the recorded hook. The caller has the lock, so nobody waits for that
+/// hook.
 pub(super) fn kill(path: &Path) -> Survivors {
     // Others may create files in that folder, too.
     let user = rustix::process::geteuid().as_raw();

@@ -1,8 +1,8 @@
 //! Finds the warnings in the standard error of a hook.
 //!
-//! `--check` and `--position` can each report three warnings of 300 bytes. `doctor`, `health` and `leaders` show a
-//! warning on every member, until a run of the same hook ends without it. The text after `; ` is shown as the next step.
-//! Elections ignore warnings.
+//! `--check` and `--position` can each report three warnings of 300 bytes. `doctor`, `health` and
+//! `leaders` show a warning on every member, until a run of the same hook ends without it. The text
+//! after `; ` is shown as the next step. Elections ignore warnings.
 
 use crate::api::groups::{WARNING_BYTES, WARNINGS_PER_HOOK, printable};
 

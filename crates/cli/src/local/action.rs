@@ -32,7 +32,8 @@ pub(crate) enum Verb {
 }
 
 impl Verb {
-    /// Each name is both a command and the end of a path. The second name of a verb is that of scenario files.
+    /// Each name is both a command and the end of a path. The second name of a verb is that of
+    /// scenario files.
     pub(crate) const ALL: [(Verb, &'static str); 11] = [
         (Verb::Kill, "kill"),
         (Verb::Kill, "crash"),
@@ -106,7 +107,8 @@ impl Action {
         Ok(hosts)
     }
 
-    /// Carries out the action on its [hosts](Action::hosts). Returns what was done, and what to expect.
+    /// Carries out the action on its [hosts](Action::hosts). Returns what was done, and what to
+    /// expect.
     ///
     /// # Errors
     /// A node cannot start.

@@ -23,13 +23,15 @@ pub(crate) const CLUSTER: &str = "local";
 /// Each node needs three file descriptors, and many systems allow 1,024 per process.
 pub(crate) const NODES_MAX: usize = 256;
 
-/// File descriptors that a node with fast crash detection needs: nine permanently, and some for short connections.
+/// File descriptors that a node with fast crash detection needs: nine permanently, and some for
+/// short connections.
 const FILES_PER_NODE: u64 = 20;
 
 /// Number of peers that watch each node for fast crash detection.
 const WATCHERS: usize = 3;
 
-/// Number of seeds of a node that starts after the demo. One of them may be stopped at the same moment.
+/// Number of seeds of a node that starts after the demo. One of them may be stopped at the same
+/// moment.
 const SEEDS: usize = 3;
 
 const FREE_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -107,11 +109,12 @@ impl Slot {
     }
 }
 
-/// Keeps the system from giving the port of a stopped node to a node of another local cluster. Peers keep contacting
-/// that port, and all local clusters have the same name, so the two clusters would merge.
+/// Keeps the system from giving the port of a stopped node to a node of another local cluster.
+/// Peers keep contacting that port, and all local clusters have the same name, so the two clusters
+/// would merge.
 ///
-/// The socket does not listen. Linux still refuses connections to it, and lets a listener that names the port bind it.
-/// Other systems may do neither.
+/// The socket does not listen. Linux still refuses connections to it, and lets a listener that
+/// names the port bind it. Other systems may do neither.
 fn reserve_port(address: SocketAddr) -> Option<TcpSocket> {
     let socket = cfg!(target_os = "linux").then(TcpSocket::new_v4)?.ok()?;
     socket.set_reuseaddr(true).and_then(|()| socket.bind(address)).ok()?;
@@ -200,7 +203,8 @@ impl Cluster {
         self.start(host, transport, SEEDS).await.map(|()| host)
     }
 
-    /// Kills a node if it has a process, and starts a new one. It keeps its port, unless another program has taken it.
+    /// Kills a node if it has a process, and starts a new one. It keeps its port, unless another
+    /// program has taken it.
     pub(crate) async fn restart(&mut self, host: HostId) -> Result<(), NodeError> {
         self.kill(host).await;
         let bind = |address| FaultyTransport::bind(&self.network, host, address);
@@ -218,7 +222,8 @@ impl Cluster {
         seeds: usize,
     ) -> Result<(), NodeError> {
         let builder = self.template().name(&self.slots[host].name).seeds(self.seeds(host, seeds));
-        // Enabled whatever the detector, because `headcount set` may switch to a detector that uses it.
+        // Enabled whatever the detector, because `headcount set` may switch to a detector that uses
+        // it.
         let will = self.slots.len() as u64 * FILES_PER_NODE <= self.files_max;
         let node = if will { builder } else { builder.will(false) }.start_on(transport).await?;
         // As an agent does, the node answers when `headcount explain` asks for its checks.
@@ -360,7 +365,8 @@ impl Cluster {
     }
 }
 
-/// Lets this process open as many files as the largest cluster needs, if the system allows it. Returns the limit.
+/// Lets this process open as many files as the largest cluster needs, if the system allows it.
+/// Returns the limit.
 fn raise_file_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = current.unwrap_or(u64::MAX);

@@ -1,4 +1,5 @@
-//! Tells the user at the prompt how the cluster reacts: the first report of each change, and then the views.
+//! Tells the user at the prompt how the cluster reacts: the first report of each change, and then
+//! the views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,10 +13,12 @@ use crate::local::observations::Change;
 use crate::show::names::ranges;
 use crate::show::terminal::Terminal;
 
-/// The table is shown once no view has changed for a protocol period, or for this time if that is shorter.
+/// The table is shown once no view has changed for a protocol period, or for this time if that is
+/// shorter.
 const QUIET_MAX: Duration = Duration::from_secs(1);
 
-/// After an action or a quiet time, this many members get a line for each kind of event. The rest is summarized.
+/// After an action or a quiet time, this many members get a line for each kind of event. The rest
+/// is summarized.
 const LINES_PER_KIND: usize = 5;
 
 /// An event waits at most this long for its summary.
@@ -124,7 +127,8 @@ impl Commentary {
 
         if self.changed_at.take_if(|at| at.elapsed() >= cluster.period().min(QUIET_MAX)).is_some() {
             lines.extend(self.limit.reset());
-            // A stopped node that still counts as live will soon be declared failed, and a table follows then.
+            // A stopped node that still counts as live will soon be declared failed, and a table
+            // follows then.
             let is_pending = |name: &str| cluster.slots().iter().any(|slot| slot.name == name);
             let views = cluster.views();
             let table = views.text(&Terminal::now());

@@ -24,8 +24,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// In a larger cluster, only the first report of each change is printed.
 const DETAILED_MAX: usize = 12;
 
-/// Fast crash detection is set up within this many periods after the views are equal: one to choose the watchers, one
-/// if a watcher declines at first, and one for the watchers to test the node's port.
+/// Fast crash detection is set up within this many periods after the views are equal: one to choose
+/// the watchers, one if a watcher declines at first, and one for the watchers to test the node's
+/// port.
 const SET_UP_PERIODS: u32 = 3;
 
 /// On a busy machine, the demo waits at most this many periods for it.

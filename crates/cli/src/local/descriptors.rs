@@ -1,7 +1,7 @@
 //! Keeps low file descriptors for the line editor.
 //!
-//! Rustyline opens a pipe for each line and waits for it with `select`, which panics on a descriptor above 1023. The
-//! sockets of a hundred nodes would take all lower ones.
+//! Rustyline opens a pipe for each line and waits for it with `select`, which panics on a
+//! descriptor above 1023. The sockets of a hundred nodes would take all lower ones.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};

@@ -32,7 +32,8 @@ pub(crate) enum LinkChange {
 
 impl LinkChange {
     pub(crate) fn loss(text: &str) -> Result<LinkChange, String> {
-        // The percent sign is required, because `1` could mean all packets, as it does in a scenario.
+        // The percent sign is required, because `1` could mean all packets, as it does in a
+        // scenario.
         let number = text.strip_suffix('%').or((text == "0").then_some(text));
         match number.map(|number| number.trim().parse()) {
             Some(Ok(percent @ 0..=100)) => Ok(LinkChange::LossPercent(percent)),
@@ -77,7 +78,8 @@ impl Impairment {
         self == Impairment::default()
     }
 
-    /// Draws whether a packet is lost. Each `RandomState` has other keys, which is random enough here.
+    /// Draws whether a packet is lost. Each `RandomState` has other keys, which is random enough
+    /// here.
     pub(crate) fn loses_packet(self) -> bool {
         RandomState::new().hash_one(0_u8) % 100 < u64::from(self.loss_percent)
     }

@@ -1,4 +1,5 @@
-//! `headcount local --keep`: the cluster keeps running, and the user breaks it at a prompt or over HTTP.
+//! `headcount local --keep`: the cluster keeps running, and the user breaks it at a prompt or over
+//! HTTP.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -23,8 +24,8 @@ use crate::signals::Signals;
 /// Without a prompt nothing reads the events of the nodes, so they are dropped at this interval.
 const DROP_EVENTS_EVERY: Duration = Duration::from_secs(10);
 
-/// Serves the cluster until a signal or `quit`, and then stops it. `program` starts this program. Without
-/// `for_prompt` there is no prompt.
+/// Serves the cluster until a signal or `quit`, and then stops it. `program` starts this program.
+/// Without `for_prompt` there is no prompt.
 ///
 /// # Errors
 /// The signal handlers cannot be installed, or the output cannot be written.

@@ -1,5 +1,5 @@
-//! Reads typed lines with a line editor, but only once this process is in the foreground of its terminal: a read in
-//! the background would stop the whole process.
+//! Reads typed lines with a line editor, but only once this process is in the foreground of its
+//! terminal: a read in the background would stop the whole process.
 
 use std::time::Duration;
 use std::{io, thread};
@@ -69,8 +69,8 @@ impl Keyboard {
             }
         })?;
 
-        // Turns Ctrl-Z off. The editor's thread would enter raw mode again before the process has stopped, so that
-        // `fg` would return to a broken prompt.
+        // Turns Ctrl-Z off. The editor's thread would enter raw mode again before the process has
+        // stopped, so that `fg` would return to a broken prompt.
         let settings = tcgetattr(io::stdin())?;
         let mut without_suspend = settings.clone();
         without_suspend.special_codes[SpecialCodeIndex::VSUSP] = NO_KEY;
@@ -78,7 +78,8 @@ impl Keyboard {
         Ok(Keyboard { requests, texts, settings })
     }
 
-    /// Shows the prompt, and reads one line. `None` after Ctrl-C or SIGINT, which the editor handles while it reads.
+    /// Shows the prompt, and reads one line. `None` after Ctrl-C or SIGINT, which the editor
+    /// handles while it reads.
     pub(crate) async fn line(&self) -> io::Result<Option<String>> {
         let (reply, line) = oneshot::channel();
         self.requests.send(reply).await.map_err(|_| io::ErrorKind::BrokenPipe)?;

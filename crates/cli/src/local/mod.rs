@@ -1,5 +1,6 @@
-//! `headcount local`: a cluster of real nodes in this process. In a short demo one node is killed, restarted or
-//! leaves, and the program shows how the others react. With `--keep`, the user then injects faults.
+//! `headcount local`: a cluster of real nodes in this process. In a short demo one node is killed,
+//! restarted or leaves, and the program shows how the others react. With `--keep`, the user then
+//! injects faults.
 
 mod action;
 mod cluster;
@@ -52,7 +53,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     period: Option<Duration>,
 
-    /// Longest period while links are healthy, for the detectors lifeguard and swim. Default: the period
+    /// Longest period while links are healthy, for the detectors lifeguard and swim. Default: the
+    /// period
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     period_max: Option<Duration>,
 
@@ -60,8 +62,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DETECTOR", default_value = "observers", value_parser = input::detector)]
     detector: Detector,
 
-    /// What the nodes gossip: changes (only changed records), or tables (the whole member table, in every period and
-    /// after a change)
+    /// What the nodes gossip: changes (only changed records), or tables (the whole member table, in
+    /// every period and after a change)
     #[arg(long, value_name = "MODE", default_value = "changes", value_parser = input::gossip)]
     gossip: GossipMode,
 
@@ -69,8 +71,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "PEERS", default_value_t = 3, value_parser = input::count)]
     fanout: usize,
 
-    /// How differing member tables are made equal: full (whole tables), sketch (only the differences), stream
-    /// (whole tables, always over TCP), or auto, which chooses by size
+    /// How differing member tables are made equal: full (whole tables), sketch (only the
+    /// differences), stream (whole tables, always over TCP), or auto, which chooses by size
     #[arg(long, value_name = "MODE", default_value = "auto", value_parser = input::exchange)]
     exchange: Exchange,
 
@@ -78,8 +80,8 @@ pub(crate) struct Args {
     #[arg(long)]
     fast: bool,
 
-    /// Keeps the nodes running until Ctrl-C. Kill, pause or partition them at a prompt, in the web UI or over HTTP.
-    /// With --steps converge, the demo is skipped
+    /// Keeps the nodes running until Ctrl-C. Kill, pause or partition them at a prompt, in the web
+    /// UI or over HTTP. With --steps converge, the demo is skipped
     #[arg(long)]
     keep: bool,
 

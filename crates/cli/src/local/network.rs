@@ -1,6 +1,8 @@
-//! The faults of a local cluster's network: each host's power, side of a partition and link, and the cuts between hosts.
+//! The faults of a local cluster's network: each host's power, side of a partition and link, and
+//! the cuts between hosts.
 //!
-//! Each node has a host of its own. Every other address belongs to the outside, which is on the first side.
+//! Each node has a host of its own. Every other address belongs to the outside, which is on the
+//! first side.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -95,8 +97,8 @@ impl Hosts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Network {
     hosts: watch::Sender<Hosts>,
-    /// The callers of connections between hosts that were not accepted yet, by source and destination. On loopback,
-    /// the source address alone does not identify a host.
+    /// The callers of connections between hosts that were not accepted yet, by source and
+    /// destination. On loopback, the source address alone does not identify a host.
     callers: Arc<Mutex<BTreeMap<(SocketAddr, SocketAddr), HostId>>>,
 }
 

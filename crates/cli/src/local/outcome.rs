@@ -38,7 +38,8 @@ pub(crate) struct Outcome {
     pub(crate) first_failed_ms: Option<u64>,
     /// Time from the kill until all other nodes saw it as failed.
     pub(crate) all_failed_ms: Option<u64>,
-    /// Whether fast crash detection found the kill. Otherwise the failure detector found it by unanswered pings.
+    /// Whether fast crash detection found the kill. Otherwise the failure detector found it by
+    /// unanswered pings.
     pub(crate) fast_crash_detection: Option<bool>,
     /// Time from the restart until all views were equal and contained the node.
     pub(crate) returned_ms: Option<u64>,

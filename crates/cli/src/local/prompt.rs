@@ -21,7 +21,8 @@ use crate::show::terminal::fitted;
 /// Interval between two polls of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Runs typed commands, and shows how the cluster reacts. Returns when the user types `quit` or Ctrl-C.
+/// Runs typed commands, and shows how the cluster reacts. Returns when the user types `quit` or
+/// Ctrl-C.
 ///
 /// # Errors
 /// The terminal cannot be used.

@@ -1,4 +1,5 @@
-//! The HTTP server of a local cluster: the routes under `/local`, the web UI, and the API of each node.
+//! The HTTP server of a local cluster: the routes under `/local`, the web UI, and the API of each
+//! node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -218,7 +219,8 @@ async fn ask_named(
     Ok(pass_on(api, request).await)
 }
 
-/// Passes a request on to the first running node, so that clients keep working whichever nodes are stopped.
+/// Passes a request on to the first running node, so that clients keep working whichever nodes are
+/// stopped.
 async fn ask_first(State(server): State<Server>, request: Request) -> Response {
     let api = {
         let cluster = server.cluster.lock().await;
@@ -233,7 +235,8 @@ async fn ask_first(State(server): State<Server>, request: Request) -> Response {
 }
 
 async fn pass_on(api: Router, mut request: Request) -> Response {
-    // The extensions hold this server's path parameters, which the node's routes would mistake for their own.
+    // The extensions hold this server's path parameters, which the node's routes would mistake for
+    // their own.
     request.extensions_mut().clear();
     Handler::call(any_service(api), request, ()).await
 }

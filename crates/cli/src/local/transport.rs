@@ -1,11 +1,12 @@
-//! Real UDP and TCP sockets that obey the faults of a [`Network`], so that no firewall and no root are needed.
+//! Real UDP and TCP sockets that obey the faults of a [`Network`], so that no firewall and no root
+//! are needed.
 //!
-//! Datagrams that cannot pass are dropped. Connections that cannot pass stall, and continue when the fault ends.
-//! On a connection, packet loss takes the form of retransmission delays.
+//! Datagrams that cannot pass are dropped. Connections that cannot pass stall, and continue when
+//! the fault ends. On a connection, packet loss takes the form of retransmission delays.
 //!
-//! A node that joined from outside does not use this transport, so some faults look different to it. Its TCP
-//! connections to a powered-off or partitioned node open, but get no answer. It finds a killed node's ports closed even
-//! across a partition, and receives TCP data without loss or delay.
+//! A node that joined from outside does not use this transport, so some faults look different to
+//! it. Its TCP connections to a powered-off or partitioned node open, but get no answer. It finds a
+//! killed node's ports closed even across a partition, and receives TCP data without loss or delay.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,8 +29,8 @@ use crate::local::network::{HostId, Hosts, Network, Power};
 /// Room for a request for a node's view, with the names of two members.
 const VIEW_REQUEST_BYTES: usize = 1_024;
 
-/// The retransmission timeout begins with the minimum of Linux, and doubles. Its maximum is low, so that a connection
-/// continues soon after the loss has ended.
+/// The retransmission timeout begins with the minimum of Linux, and doubles. Its maximum is low, so
+/// that a connection continues soon after the loss has ended.
 const RETRANSMIT_MIN: Duration = Duration::from_millis(200);
 const RETRANSMIT_MAX: Duration = Duration::from_secs(3);
 
@@ -65,7 +66,8 @@ impl FaultyTransport {
         hosts.connects(self.host, hosts.at(address))
     }
 
-    /// Stops the calling task while the host is paused or off. That task runs the protocol, so its timers stop too.
+    /// Stops the calling task while the host is paused or off. That task runs the protocol, so its
+    /// timers stop too.
     fn block_while_frozen(&self) {
         if self.network.hosts().is_frozen(self.host) {
             let thawed = self.network.until(|hosts| !hosts.is_frozen(self.host));
@@ -85,7 +87,8 @@ impl Transport for FaultyTransport {
     async fn readable(&self) {
         let due = self.inbound.next_due().into_iter().chain(self.outbound.next_due()).min();
         tokio::select! {
-            // The node then calls `receive`, which delivers the delayed datagrams of both directions.
+            // The node then calls `receive`, which delivers the delayed datagrams of both
+            // directions.
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
             () = self.udp.readable() => {}
             // The node then calls `receive`, where it stops.
@@ -181,8 +184,8 @@ impl Transport for FaultyTransport {
     }
 }
 
-/// Whether a connection begins as those of `headcount members --node` do. Without `--cluster`, that command first learns
-/// the cluster's name, with a frame for the cluster id 0.
+/// Whether a connection begins as those of `headcount members --node` do. Without `--cluster`, that
+/// command first learns the cluster's name, with a frame for the cluster id 0.
 fn is_inspection(first: &[u8]) -> bool {
     let asks_for_name = first.split_first_chunk::<4>().is_some_and(|(_, frame)| {
         FrameMessage::decode(ClusterId::from_u64(0), frame, None).is_ok()
@@ -201,7 +204,8 @@ fn is_view_request(first: &[u8]) -> bool {
 enum Peer {
     /// A host of the cluster, or the outside.
     Host(Option<HostId>),
-    /// A program outside that only reads the view. No partition applies to it, so that users can look at both sides.
+    /// A program outside that only reads the view. No partition applies to it, so that users can
+    /// look at both sides.
     Inspector,
 }
 

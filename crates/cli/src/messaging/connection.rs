@@ -1,4 +1,5 @@
-//! The connection of a subscriber or a handler to its agent, which waits for the agent and outlasts its restarts.
+//! The connection of a subscriber or a handler to its agent, which waits for the agent and outlasts
+//! its restarts.
 
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ impl Connection {
         Connection { agent, method, path, stream: None }
     }
 
-    /// The next event. After a reconnection, that is the first event of a new stream. Not cancel safe.
+    /// The next event. After a reconnection, that is the first event of a new stream. Not cancel
+    /// safe.
     ///
     /// # Errors
     /// The agent refuses the stream for a reason that only the user can remove.

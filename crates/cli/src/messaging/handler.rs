@@ -1,4 +1,5 @@
-//! What the command of `subscribe` or `serve` gets. A payload reaches it only on the standard input.
+//! What the command of `subscribe` or `serve` gets. A payload reaches it only on the standard
+//! input.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +18,8 @@ pub(super) struct HandlerArgs {
     #[arg(long, default_value = "raw", requires = "command")]
     pub(super) format: Format,
 
-    /// Runs the command even in an unencrypted cluster, where anybody who reaches a gossip port can trigger it
+    /// Runs the command even in an unencrypted cluster, where anybody who reaches a gossip port can
+    /// trigger it
     #[arg(long, requires = "command")]
     pub(super) allow_plain: bool,
 }

@@ -30,7 +30,8 @@ pub(super) fn read(text: OsString) -> Result<Bytes, Failure> {
     Ok(bytes.into())
 }
 
-/// Prints each line of a payload after the name of its member, so that no member can print a line for another.
+/// Prints each line of a payload after the name of its member, so that no member can print a line
+/// for another.
 pub(super) fn print(member: &str, payload: &[u8]) -> Result<(), Failure> {
     let text = output::escaped(payload);
     let lines = text.strip_suffix('\n').unwrap_or(&text).split('\n');
@@ -38,7 +39,8 @@ pub(super) fn print(member: &str, payload: &[u8]) -> Result<(), Failure> {
     output::raw(&lines.map(|line| format!("{member}: {line}\n")).collect::<String>())
 }
 
-/// Prints one line of JSON. JSON allows some control characters in strings, so those are escaped here.
+/// Prints one line of JSON. JSON allows some control characters in strings, so those are escaped
+/// here.
 pub(super) fn print_json(event: &impl Serialize) -> Result<(), Failure> {
     let text = serde_json::to_string(event).map_err(io::Error::from)?;
     let mut line = String::with_capacity(text.len());

@@ -23,7 +23,8 @@ use crate::runner::{self, Command};
 use crate::show::format::{list, plural};
 use crate::signals::Signals;
 
-/// At most this many events wait for the command or the standard output. Then the oldest are dropped and counted.
+/// At most this many events wait for the command or the standard output. Then the oldest are
+/// dropped and counted.
 const QUEUE_MAX: usize = 256;
 
 /// How long the exit waits for the standard output, or for the kill of a command.
@@ -119,8 +120,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 /// An event, with the member of the agent that has sent it.
 type Queued = (TopicEvent, String);
 
-/// Keeps reading while a command runs, because the agent closes a connection that is not read. Notices for the log
-/// bypass the queue, where they could be dropped or take the room of messages.
+/// Keeps reading while a command runs, because the agent closes a connection that is not read.
+/// Notices for the log bypass the queue, where they could be dropped or take the room of messages.
 async fn receive(
     mut connection: Connection,
     queue: broadcast::Sender<Queued>,
@@ -174,7 +175,8 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    /// Handles events until the queue closes. No command starts once the sender of `stopped` is dropped.
+    /// Handles events until the queue closes. No command starts once the sender of `stopped` is
+    /// dropped.
     async fn run(
         mut self,
         mut events: broadcast::Receiver<Queued>,

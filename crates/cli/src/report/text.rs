@@ -1,4 +1,5 @@
-//! A report as text. Shares and means that rest on few samples are marked. The JSON document has their sample sizes.
+//! A report as text. Shares and means that rest on few samples are marked. The JSON document has
+//! their sample sizes.
 
 use std::cmp::Reverse;
 
@@ -49,7 +50,8 @@ pub(super) fn report(report: &ReportView, flags: &str, terminal: &Terminal) -> S
     lines.join("\n")
 }
 
-/// The latest failures, all members that are up, and the newest of the others. The text sums up the rest.
+/// The latest failures, all members that are up, and the newest of the others. The text sums up the
+/// rest.
 pub(super) fn listed(report: &ReportView) -> (Vec<&MemberReport>, Option<String>) {
     let (up, mut gone): (Vec<_>, Vec<_>) =
         report.members.iter().partition(|it| it.presence == "up");
@@ -184,7 +186,8 @@ pub(super) mod tests {
         ReportView::new("n0", &history(2).report(400 * 60_000))
     }
 
-    /// `<a>` fails so often, every 30 minutes from minute 100 on, for 10 minutes each time but the last.
+    /// `<a>` fails so often, every 30 minutes from minute 100 on, for 10 minutes each time but the
+    /// last.
     fn history(failures: u64) -> History {
         let mut history = History::default();
         let mut record = |minute: u64, member: &str, what| {

@@ -42,7 +42,8 @@ pub(crate) struct Command {
 /// Kills the command when the time is up, and when this process stops.
 struct Running {
     child: Child,
-    /// An answer is unfinished for as long as a process holds the output, even if the command has exited.
+    /// An answer is unfinished for as long as a process holds the output, even if the command has
+    /// exited.
     is_answering: bool,
     /// Writes the standard input.
     _writer: JoinSet<()>,
@@ -252,8 +253,8 @@ pub(crate) fn time_limit(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "leaves the command no time; write for example 30s".to_owned())
 }
 
-/// Process 1 of a container inherits the daemons that commands leave behind. This must not be called while a command
-/// runs, because it would take the command's exit status.
+/// Process 1 of a container inherits the daemons that commands leave behind. This must not be
+/// called while a command runs, because it would take the command's exit status.
 pub(crate) fn reap_orphans() {
     while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
 }

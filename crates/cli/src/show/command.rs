@@ -1,4 +1,5 @@
-//! Finds suggested commands and their parts in a text. A quoted name is never taken for such a part.
+//! Finds suggested commands and their parts in a text. A quoted name is never taken for such a
+//! part.
 
 use std::ops::Range;
 
@@ -18,7 +19,8 @@ pub(crate) fn with_flags(command: &str, flags: &str) -> String {
     format!("{options}{flags}{operands}")
 }
 
-/// The places of the commands between backticks. A backtick of a name in the prose around them begins none.
+/// The places of the commands between backticks. A backtick of a name in the prose around them
+/// begins none.
 pub(crate) fn in_backticks(text: &str) -> Vec<Range<usize>> {
     let mut commands: Vec<Range<usize>> = Vec::new();
     for (at, _) in text.match_indices('`') {

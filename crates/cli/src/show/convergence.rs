@@ -1,9 +1,10 @@
 //! The verdict on whether views agree. Every command, both pages and the simulator show this one.
 //!
-//! - Equal views are still converging if they are out of date: they list a running node as down, or do not show a
-//!   network cut yet.
-//! - Views are partitioned if the holders of each view list the holders of all others as down or unreachable, or if
-//!   each view is on its own side of a partition that `local` or the simulator has made.
+//! - Equal views are still converging if they are out of date: they list a running node as down, or
+//!   do not show a network cut yet.
+//! - Views are partitioned if the holders of each view list the holders of all others as down or
+//!   unreachable, or if each view is on its own side of a partition that `local` or the simulator
+//!   has made.
 
 use std::fmt;
 

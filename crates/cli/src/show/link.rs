@@ -7,7 +7,8 @@ use crate::assessment::State;
 /// A fault between two members that both answer.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct LinkFault {
-    /// Neither reaches the other, and one has declared the other failed. So there is no path around the link either.
+    /// Neither reaches the other, and one has declared the other failed. So there is no path around
+    /// the link either.
     pub(crate) is_partition: bool,
     pub(crate) text: String,
 }

@@ -4,7 +4,8 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::show::terminal::cut;
 
-/// A key that sorts `n2` before `n10`: the name without its final number, that number, and the name.
+/// A key that sorts `n2` before `n10`: the name without its final number, that number, and the
+/// name.
 pub(crate) fn natural(name: &str) -> (&str, Option<u64>, &str) {
     let stem = name.trim_end_matches(|char: char| char.is_ascii_digit());
     (stem, name[stem.len()..].parse().ok(), name)

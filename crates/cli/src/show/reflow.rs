@@ -7,8 +7,9 @@ use crate::show::terminal::{Terminal, columns};
 const PROGRAMS: [&str; 2] = ["headcount ", "cargo run "];
 
 impl Terminal {
-    /// Breaks the lines that are too long. A line with columns continues under its last column, a command continues
-    /// after a backslash, and any other line is indented by at least `indent`. Files and programs get the text as it is.
+    /// Breaks the lines that are too long. A line with columns continues under its last column, a
+    /// command continues after a backslash, and any other line is indented by at least `indent`.
+    /// Files and programs get the text as it is.
     pub(crate) fn reflow(&self, text: &str, indent: usize) -> String {
         if self.height.is_none() {
             return text.to_owned();
@@ -41,7 +42,8 @@ impl Terminal {
         self.wrap(line, column.unwrap_or(margin.max(indent).min(indent_max)))
     }
 
-    /// Breaks only before flags, so that a shell reads the same command. A longer part is left to the terminal.
+    /// Breaks only before flags, so that a shell reads the same command. A longer part is left to
+    /// the terminal.
     fn break_command(&self, command: &str, indent: usize) -> String {
         let mut text = String::new();
         let mut start = 0;

@@ -65,7 +65,8 @@ pub(crate) fn reason(accusation: &AccusationView) -> String {
     }
 }
 
-/// Why this member is suspect or failed. The process behind a session may still run when its node is stopped.
+/// Why this member is suspect or failed. The process behind a session may still run when its node
+/// is stopped.
 pub(crate) fn reason_of(member: &MemberView, accusation: &AccusationView) -> String {
     match accusation.reason.as_deref() {
         Some("refused") if member.tags.contains_key(SESSION_TAG) => {

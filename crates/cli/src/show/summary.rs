@@ -1,5 +1,5 @@
-//! What every screen about a cluster says: its members by state, whether the peers agree, whether this node is part of
-//! it, and what to do next.
+//! What every screen about a cluster says: its members by state, whether the peers agree, whether
+//! this node is part of it, and what to do next.
 
 use headcount::inspector::DoubtView;
 use headcount::text::escape_controls;
@@ -17,7 +17,8 @@ use crate::show::terminal::{Colour, Terminal};
 /// A list of names in a heading is at most this wide.
 const NAMES_WIDTH: usize = 48;
 
-/// The first lines of a screen: a summary of the cluster, or why this node's view cannot be trusted.
+/// The first lines of a screen: a summary of the cluster, or why this node's view cannot be
+/// trusted.
 pub(crate) fn heading(view: &View, terminal: &Terminal) -> String {
     heading_with(view, &agreement(view.agree, view.of, view), terminal)
 }
@@ -129,7 +130,8 @@ pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
     Some(lines.join("\n"))
 }
 
-/// The node's own doubt in a line. `None` without a doubt, or if the heading is `NOT JOINED`, which says the same.
+/// The node's own doubt in a line. `None` without a doubt, or if the heading is `NOT JOINED`, which
+/// says the same.
 pub(crate) fn doubt(doubt: Option<&DoubtView>, view: &View, terminal: &Terminal) -> Option<String> {
     let doubt = doubt.filter(|_| view.joined)?;
     let title = terminal.paint(&escape_controls(&doubt.reason).to_uppercase(), Some(Colour::Red));
@@ -143,7 +145,8 @@ pub(crate) fn doubt(doubt: Option<&DoubtView>, view: &View, terminal: &Terminal)
     )
 }
 
-/// Whether a problem is about the node that reports it, or about its seeds, and not about another member.
+/// Whether a problem is about the node that reports it, or about its seeds, and not about another
+/// member.
 fn is_own(problem: &Problem) -> bool {
     problem.about.is_none() || problem.kind.starts_with("seed_")
 }

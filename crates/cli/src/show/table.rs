@@ -32,8 +32,8 @@ pub fn aligned(header: Vec<String>, rows: impl IntoIterator<Item = Vec<String>>)
     fit(header, rows, &Terminal { width: usize::MAX, ..Terminal::PLAIN })
 }
 
-/// Formats a table of figures, which must not be cut. A terminal gets the first columns that fit, and a note that names
-/// the others.
+/// Formats a table of figures, which must not be cut. A terminal gets the first columns that fit,
+/// and a note that names the others.
 pub(crate) fn figures(
     mut header: Vec<String>,
     rows: impl IntoIterator<Item = Vec<String>>,
@@ -68,8 +68,9 @@ pub(crate) fn fit<T: Into<String>>(
     fit_cells(&rows, terminal)
 }
 
-/// Formats rows of cells. The widest columns are cut where the terminal is too narrow. A row continues on the next
-/// line instead if it shows something wrong, or if its name would look like another one.
+/// Formats rows of cells. The widest columns are cut where the terminal is too narrow. A row
+/// continues on the next line instead if it shows something wrong, or if its name would look like
+/// another one.
 pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
     let mut widths = widths(rows);
     let gaps = GAP.len() * widths.iter().filter(|width| **width > 0).count().saturating_sub(1);
@@ -125,7 +126,8 @@ fn align(row: &[Cell], widths: &[usize], terminal: &Terminal) -> String {
     line
 }
 
-/// Formats cells one after another without cutting any. Those that do not fit continue on an indented line.
+/// Formats cells one after another without cutting any. Those that do not fit continue on an
+/// indented line.
 pub(crate) fn flow(cells: &[Cell], terminal: &Terminal) -> String {
     let mut lines = String::new();
     let mut used = 0;
@@ -143,9 +145,9 @@ pub(crate) fn flow(cells: &[Cell], terminal: &Terminal) -> String {
     lines
 }
 
-/// Formats a table without cutting or hiding any value. The first row has the titles, and all rows have its length. If
-/// the terminal is too narrow, empty columns are left out, and the last columns continue below each row as
-/// `title: value`.
+/// Formats a table without cutting or hiding any value. The first row has the titles, and all rows
+/// have its length. If the terminal is too narrow, empty columns are left out, and the last columns
+/// continue below each row as `title: value`.
 pub(crate) fn fold(mut rows: Vec<Vec<Cell>>, terminal: &Terminal) -> String {
     let fits = |widths: &[usize]| {
         widths.iter().sum::<usize>() + GAP.len() * widths.len().saturating_sub(1) <= terminal.width

@@ -73,9 +73,10 @@ impl Terminal {
         }
     }
 
-    /// Breaks a text into lines between words. All lines after the first begin with `indent` spaces. Files and
-    /// programs get one line, so that they can search for a phrase. A command in backticks stays in one line, even if
-    /// that is too long: only the terminal can continue a line so that it is pasted whole.
+    /// Breaks a text into lines between words. All lines after the first begin with `indent`
+    /// spaces. Files and programs get one line, so that they can search for a phrase. A command in
+    /// backticks stays in one line, even if that is too long: only the terminal can continue a line
+    /// so that it is pasted whole.
     pub(crate) fn wrap(&self, text: &str, indent: usize) -> String {
         if self.height.is_none() {
             return text.to_owned();

@@ -1,5 +1,6 @@
-//! Whether the memory suffices for a scenario. Every node holds a record of every other node, so the need grows with
-//! the square of their number, and a process that runs out of memory can only abort.
+//! Whether the memory suffices for a scenario. Every node holds a record of every other node, so
+//! the need grows with the square of their number, and a process that runs out of memory can only
+//! abort.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +13,8 @@ use rustix::process::{Resource, getrlimit};
 const NODE_BYTES: f64 = 9_600.0;
 /// For each pair of nodes, measured in idle clusters of 1,000 and 2,000 nodes.
 const PAIR_BYTES: f64 = 66.0;
-/// The memory reserved for a run, as a multiple of an idle cluster's. The crash of a tenth of the nodes takes 2.3.
+/// The memory reserved for a run, as a multiple of an idle cluster's. The crash of a tenth of the
+/// nodes takes 2.3.
 const PEAK_FACTOR: f64 = 2.5;
 
 /// The most memory that this process can get, if that is known.
@@ -97,7 +99,8 @@ mod tests {
 
     #[test]
     fn parallel_runs_leave_room_for_the_crash_of_a_tenth_of_the_nodes() {
-        // Peak resident memory of `crash-1000-of-10000`, and of the same scenario with a fifth of the nodes.
+        // Peak resident memory of `crash-1000-of-10000`, and of the same scenario with a fifth of
+        // the nodes.
         for (nodes, peak_mib) in [(10_000, 13_262), (2_000, 628)] {
             let scenario = Scenario::new("any", nodes, Duration::from_secs(30));
             let runs = |limit_mib: u64| fitting_runs(limit_mib << 20, [&scenario]);

@@ -41,8 +41,8 @@ pub(crate) enum Command {
     Shrink(shrink::Args),
     /// Runs two scenarios with the same seeds and prints their metrics side by side
     Compare(compare::Args),
-    /// Plots the runs of a scenario on a self-contained HTML page, with a replay of who sees whom and of
-    /// how updates spread
+    /// Plots the runs of a scenario on a self-contained HTML page, with a replay of who sees whom
+    /// and of how updates spread
     Plot(plot::Args),
 }
 

@@ -1,4 +1,5 @@
-//! Progress of runs on the standard error: one line that is redrawn on a terminal, otherwise a line from time to time.
+//! Progress of runs on the standard error: one line that is redrawn on a terminal, otherwise a line
+//! from time to time.
 
 use std::io;
 use std::panic::AssertUnwindSafe;

@@ -51,7 +51,8 @@ impl SkippedChecks {
         items.collect::<Vec<_>>().join(", ")
     }
 
-    /// Warns of the checks that faults have switched off. Other checks are skipped because their subject never occurred.
+    /// Warns of the checks that faults have switched off. Other checks are skipped because their
+    /// subject never occurred.
     pub(super) fn warn(&self, scenario: &str) {
         for line in self.lines().filter(|line| line.contains("every node is excused")) {
             output::note(&format!("warning: {scenario}: {line}"));

@@ -8,7 +8,8 @@ use headcount_sim::Simulation;
 use crate::show::convergence::{Convergence, Evidence};
 use crate::show::views::{Seen, Views};
 
-/// If the distinct tables outnumber both this limit and the sides of the network, the verdict does not read them.
+/// If the distinct tables outnumber both this limit and the sides of the network, the verdict does
+/// not read them.
 const TABLES_READ_MAX: usize = 16;
 
 /// The verdict on the current views of all nodes. Cheap while many views differ.
@@ -64,8 +65,8 @@ pub(super) fn members(simulation: &Simulation, node: usize) -> Vec<Member> {
 /// The hashes of the live and of the dead records in a table.
 pub(super) type Fingerprint = [u64; 2];
 
-/// Equal fingerprints mean equal views. `None` if the node does not run, or while it verifies a failure: it then shows
-/// that member as suspect, although its table does not.
+/// Equal fingerprints mean equal views. `None` if the node does not run, or while it verifies a
+/// failure: it then shows that member as suspect, although its table does not.
 pub(super) fn fingerprint(simulation: &Simulation, node: usize) -> Option<Fingerprint> {
     let engine = simulation.engine(node)?;
     let verifies = engine.occupancy().iter().any(|it| it.name == "verifications" && it.len > 0);
@@ -73,7 +74,8 @@ pub(super) fn fingerprint(simulation: &Simulation, node: usize) -> Option<Finger
     (!verifies).then_some([summary.sync, summary.dead])
 }
 
-/// As [`fingerprint`], and also `None` if the node cannot reach some members, which its table does not show.
+/// As [`fingerprint`], and also `None` if the node cannot reach some members, which its table does
+/// not show.
 pub(super) fn fingerprint_with_reach(simulation: &Simulation, node: usize) -> Option<Fingerprint> {
     let engine = simulation.engine(node)?;
     let reaches_all =

@@ -1,4 +1,5 @@
-//! `headcount ui`: the agent's web UI, for any node. It serves the paths that the page requests, and no others.
+//! `headcount ui`: the agent's web UI, for any node. It serves the paths that the page requests,
+//! and no others.
 
 mod events;
 mod poll;

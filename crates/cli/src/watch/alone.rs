@@ -1,8 +1,9 @@
 //! Keeps the peers of an agent that is alone, but not isolated.
 //!
-//! With the default detector, an isolated agent declares no peer failed. An agent that hears its own sessions does, and a
-//! restarted agent knows its silent peers without their tags, or not at all. For up to ten minutes, the watcher then puts
-//! the peers of its last view back into each view. So changes of the agent and its sessions still take effect.
+//! With the default detector, an isolated agent declares no peer failed. An agent that hears its
+//! own sessions does, and a restarted agent knows its silent peers without their tags, or not at
+//! all. For up to ten minutes, the watcher then puts the peers of its last view back into each
+//! view. So changes of the agent and its sessions still take effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,8 +25,9 @@ fn has_ended(member: &MemberView, view: &View) -> bool {
         || has_failed_without_reason(member, view)
 }
 
-/// Whether a new watcher of an agent that is alone keeps its file, which may list peers that the view lacks. It does if the
-/// agent has started or lost a peer recently, unless failing open can select the peers by their tags.
+/// Whether a new watcher of an agent that is alone keeps its file, which may list peers that the
+/// view lacks. It does if the agent has started or lost a peer recently, unless failing open can
+/// select the peers by their tags.
 pub(super) fn keeps_file(view: &View, fails_open: bool) -> bool {
     let has_failed =
         |member: &MemberView| is_peer(member, view) && State::of(member) == State::Down;
@@ -47,7 +49,8 @@ pub(super) struct KeptPeers {
 }
 
 impl KeptPeers {
-    /// Follows a trusted view, and puts the kept peers into it. Returns the names of those that it had to put back.
+    /// Follows a trusted view, and puts the kept peers into it. Returns the names of those that it
+    /// had to put back.
     pub(super) fn apply(
         &mut self,
         view: &mut View,
@@ -139,7 +142,8 @@ mod tests {
     use super::*;
     use crate::show::summary::tests::{member, view};
 
-    /// Each step has a time, whether n1 is alone, the states of n2, n3 and its session n4, and the peers that get work.
+    /// Each step has a time, whether n1 is alone, the states of n2, n3 and its session n4, and the
+    /// peers that get work.
     fn check(steps: &[(u64, bool, [&str; 3], &str)]) {
         let (mut kept, start) = (KeptPeers::default(), Instant::now());
         for &(at_s, is_alone, states, expected) in steps {

@@ -1,7 +1,9 @@
-//! Replaces the contents of a file, and keeps what else belongs to it: links, mounts, owner, mode and ACL.
+//! Replaces the contents of a file, and keeps what else belongs to it: links, mounts, owner, mode
+//! and ACL.
 //!
-//! The replacement is atomic, with three exceptions. The file is overwritten in place if it is a bind mount, has hard
-//! links, or is in a directory that the watcher cannot write to. The ACL is kept only on Linux.
+//! The replacement is atomic, with three exceptions. The file is overwritten in place if it is a
+//! bind mount, has hard links, or is in a directory that the watcher cannot write to. The ACL is
+//! kept only on Linux.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -74,7 +76,8 @@ fn overwrite(path: &Path, contents: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Extended attributes hold the ACL and the SELinux label. Those that this user may not set are left out.
+/// Extended attributes hold the ACL and the SELinux label. Those that this user may not set are
+/// left out.
 #[cfg(target_os = "linux")]
 fn copy_extended_attributes(from: &Path, to: &File) {
     use rustix::fs::{XattrFlags, fsetxattr, getxattr, listxattr};

@@ -1,4 +1,5 @@
-//! The peers that no rule of a watcher may hold: they have left, or are forgotten, evicted or proven dead.
+//! The peers that no rule of a watcher may hold: they have left, or are forgotten, evicted or
+//! proven dead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,7 +45,8 @@ fn is_live(view: &View, name: &str) -> bool {
 /// The selection of the last trusted view, which a watcher keeps while it distrusts its agent.
 pub(super) struct KeptSelection {
     trusted: Arc<Selection>,
-    /// The peers that have ended since then, and are not back. The agent names an ended peer only for a while.
+    /// The peers that have ended since then, and are not back. The agent names an ended peer only
+    /// for a while.
     ended: EndedPeers,
 }
 
@@ -53,7 +55,8 @@ impl KeptSelection {
         KeptSelection { trusted, ended: EndedPeers::default() }
     }
 
-    /// The selection without the ended peers, if those have changed. Only their status is taken from the `untrusted` view.
+    /// The selection without the ended peers, if those have changed. Only their status is taken
+    /// from the `untrusted` view.
     pub(super) fn update(&mut self, ended: &EndedPeers, untrusted: &View) -> Option<Selection> {
         let was_known = |name: &str| {
             self.trusted.members.contains_key(name) || find(&self.trusted.view, name).is_some()

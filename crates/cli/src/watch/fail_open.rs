@@ -1,18 +1,23 @@
-//! `--fail-open`: which members to list if the local agent may be the one that is cut off, or if none serves.
+//! `--fail-open`: which members to list if the local agent may be the one that is cut off, or if
+//! none serves.
 //!
-//! Evidence drops a member at once: it has left, its serving state says so, or its crash is proven. Silence does not,
-//! because the far side of a partition is silent too. A silent member that stays listed is *held*.
+//! Evidence drops a member at once: it has left, its serving state says so, or its crash is proven.
+//! Silence does not, because the far side of a partition is silent too. A silent member that stays
+//! listed is *held*.
 //!
-//! - A listed member that leaves, drains, restarts as `starting`, fails its check, or is proven dead is dropped at once.
-//! - A member that is unreachable, or has failed without proof, is normally dropped at once too. It is held for up to
-//!   one detection time while another member is suspect, or while the agent hears few of its peers.
-//! - While more than half of the matching members are suspect, unreachable or failed, such a member is held for longer.
-//!   It is dropped two detection times after that outage ends, or after ten minutes.
+//! - A listed member that leaves, drains, restarts as `starting`, fails its check, or is proven
+//!   dead is dropped at once.
+//! - A member that is unreachable, or has failed without proof, is normally dropped at once too. It
+//!   is held for up to one detection time while another member is suspect, or while the agent hears
+//!   few of its peers.
+//! - While more than half of the matching members are suspect, unreachable or failed, such a member
+//!   is held for longer. It is dropped two detection times after that outage ends, or after ten
+//!   minutes.
 //!
 //! The watcher logs held members. A held member that returns stays listed throughout its recovery.
 //!
-//! In a partition, members fail one by one. So once most members are silent, those that failed within the last two
-//! detection times return to the file.
+//! In a partition, members fail one by one. So once most members are silent, those that failed
+//! within the last two detection times return to the file.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,11 +31,12 @@ use crate::filter::is_serving;
 
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(600);
 
-/// Members fail one by one when a partition begins, and return one by one when it heals. Either may take this many
-/// detection times.
+/// Members fail one by one when a partition begins, and return one by one when it heals. Either may
+/// take this many detection times.
 const SPREAD_FACTOR: u32 = 2;
 
-/// A connected agent hears at least half of its peers within a detection time, or half of this many in a large cluster.
+/// A connected agent hears at least half of its peers within a detection time, or half of this many
+/// in a large cluster.
 const PEERS_IN_CONTACT: usize = 6;
 
 /// What the agent knows in addition to its view.
@@ -53,7 +59,8 @@ pub(super) struct FailOpen {
     /// The listed members, and since when each is held. `None` before the first view.
     listed: Option<BTreeMap<String, Option<Instant>>>,
     outage: Option<Outage>,
-    /// The generation of each member that is proven dead. An agent loses its proofs when it restarts.
+    /// The generation of each member that is proven dead. An agent loses its proofs when it
+    /// restarts.
     proven_dead: BTreeMap<String, u64>,
 }
 
@@ -61,7 +68,8 @@ pub(super) struct FailOpen {
 #[derive(Clone, Copy)]
 struct Outage {
     seen_at: Instant,
-    /// The same for all members. If their holds ended one by one, the file would be left with the last member.
+    /// The same for all members. If their holds ended one by one, the file would be left with the
+    /// last member.
     hold_until: Instant,
 }
 
@@ -85,8 +93,9 @@ impl FailOpen {
         // Members that are long gone say nothing about the network now.
         members.retain(|name, member| {
             let member = &member.view;
-            // A crash soon after other crashes gets no proof, but the host refuses connections. So may a firewall. Such
-            // a member therefore counts in the first view, and until a partition would have been detected.
+            // A crash soon after other crashes gets no proof, but the host refuses connections. So
+            // may a firewall. Such a member therefore counts in the first view, and until a
+            // partition would have been detected.
             let has_crashed = is_refused(member) && self.listed.is_some();
             let recent_s = if has_crashed { spread_s } else { HOLD_MAX.as_secs_f64() };
             let is_recent = member.status != FORGOTTEN && member.since_s < recent_s;
@@ -158,8 +167,9 @@ impl FailOpen {
     }
 }
 
-/// Whether further failures may follow. A small side of a partition fails the other side in rounds, and between two
-/// rounds no member is suspect. But the agent has not heard the remaining members either.
+/// Whether further failures may follow. A small side of a partition fails the other side in rounds,
+/// and between two rounds no member is suspect. But the agent has not heard the remaining members
+/// either.
 fn may_be_cut_off(view: &View, detection_time: Duration) -> bool {
     // The first verdict can come a period, or a fifth of the detection time, early.
     let lately_s = detection_time.as_secs_f64() * 0.8;
@@ -212,9 +222,9 @@ mod tests {
         }
     }
 
-    /// Each step is `SECOND STATES LISTED`, with one state for each of the members a, b, c and so on. The detection
-    /// time is 5 s. The agent has proof for `K`, and has forgotten `X`. The ports of `P` are closed. `Q` is alive, but the
-    /// agent has not heard it for 5 s.
+    /// Each step is `SECOND STATES LISTED`, with one state for each of the members a, b, c and so
+    /// on. The detection time is 5 s. The agent has proof for `K`, and has forgotten `X`. The ports
+    /// of `P` are closed. `Q` is alive, but the agent has not heard it for 5 s.
     fn assert_steps(steps: &str) {
         let (mut fail_open, start) = (FailOpen::default(), Instant::now());
         let selector = Selector { fails_open: true, ..Selector::default() };

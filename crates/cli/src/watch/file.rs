@@ -1,14 +1,15 @@
 //! The file of `--write`: which contents it gets, and which it keeps.
 //!
-//! - If the template fails, or the agent is absent, isolated or not joined, the last good file stays. An agent that
-//!   restarts without seeds gets 30 s to find its cluster.
+//! - If the template fails, or the agent is absent, isolated or not joined, the last good file
+//!   stays. An agent that restarts without seeds gets 30 s to find its cluster.
 //! - If the selection or the output is empty, the file stays, unless `--allow-empty` is given.
-//! - If the file is missing or empty, and there is no member, or no view for 5 s, a shipped template writes a valid
-//!   *placeholder* without members. `--once` writes the placeholder first, and with `--timeout 0s` it does nothing else.
-//! - If something else changes or removes the file, the watcher restores it within 5 s, and runs the command. While the
-//!   command keeps failing, this takes up to 30 s.
-//! - If `--validate` fails with the new file in place, the old file returns, and the watcher retries as after a failed
-//!   command.
+//! - If the file is missing or empty, and there is no member, or no view for 5 s, a shipped
+//!   template writes a valid *placeholder* without members. `--once` writes the placeholder first,
+//!   and with `--timeout 0s` it does nothing else.
+//! - If something else changes or removes the file, the watcher restores it within 5 s, and runs
+//!   the command. While the command keeps failing, this takes up to 30 s.
+//! - If `--validate` fails with the new file in place, the old file returns, and the watcher
+//!   retries as after a failed command.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -106,13 +107,15 @@ impl RenderedFile {
         }
     }
 
-    /// For when no selection can be written. Restores the last good contents. Before there are any, it puts the
-    /// template's placeholder in the place of a missing or empty file. Returns whether it has changed the file.
+    /// For when no selection can be written. Restores the last good contents. Before there are any,
+    /// it puts the template's placeholder in the place of a missing or empty file. Returns whether
+    /// it has changed the file.
     pub(super) fn repair(&self) -> bool {
         let is_missing = || !fs::metadata(&self.path).is_ok_and(|file| file.len() > 0);
         let (text, what) = match (&self.last_good, self.template.placeholder()) {
             (Some(text), _) => (text.clone(), "its last good contents"),
-            // Not validated: the proxy's configuration may also need a file that another watcher has yet to write.
+            // Not validated: the proxy's configuration may also need a file that another watcher
+            // has yet to write.
             (None, Some(text)) if is_missing() => (text, "a placeholder"),
             _ => return false,
         };

@@ -1,4 +1,5 @@
-//! Template filters: quoting for proxies, and built-in filters that would otherwise hide a missing value.
+//! Template filters: quoting for proxies, and built-in filters that would otherwise hide a missing
+//! value.
 //!
 //! | filter | for | the template fails on |
 //! |---|---|---|

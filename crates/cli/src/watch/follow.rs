@@ -24,7 +24,8 @@ use crate::failure::Failure;
 use crate::runner::log::Condition;
 use crate::show::format::plural;
 
-/// Time between attempts while the agent is absent or untrusted, or members are held. These may end without an event.
+/// Time between attempts while the agent is absent or untrusted, or members are held. These may end
+/// without an event.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The view is read this often even without events.
@@ -69,7 +70,8 @@ async fn read_events(agent: &Agent, event: &Notify) {
                 event.notify_one();
             }
         }
-        // The next read logs why the agent is absent. If it only has too many readers, this turns into polling.
+        // The next read logs why the agent is absent. If it only has too many readers, this turns
+        // into polling.
         event.notify_one();
         sleep(RETRY_INTERVAL).await;
     }
@@ -155,7 +157,8 @@ async fn read_views(
             }
         };
 
-        // The view of a large cluster is expensive, so the agent spends at most half of its time on it.
+        // The view of a large cluster is expensive, so the agent spends at most half of its time on
+        // it.
         sleep(begun.elapsed().min(PAUSE_MAX)).await;
         let _ = timeout(interval, event.notified()).await;
     }

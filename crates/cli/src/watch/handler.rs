@@ -42,8 +42,8 @@ pub(super) struct Handler {
     is_initial: bool,
     /// The last selection that was accepted. If there is a file, the file shows this selection.
     current: Option<Arc<Selection>>,
-    /// Whether the command has yet to handle that selection. A failed run may have had an effect, so it is repeated
-    /// even if the change has been undone since.
+    /// Whether the command has yet to handle that selection. A failed run may have had an effect,
+    /// so it is repeated even if the change has been undone since.
     is_due: bool,
 }
 
@@ -79,8 +79,8 @@ impl Handler {
         }
     }
 
-    /// `selection` is `None` until the agent has given a view that can be trusted. Logs the failures that a later
-    /// attempt may overcome.
+    /// `selection` is `None` until the agent has given a view that can be trusted. Logs the
+    /// failures that a later attempt may overcome.
     ///
     /// # Errors
     /// The standard output cannot be written.

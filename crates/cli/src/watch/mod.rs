@@ -1,12 +1,14 @@
-//! `headcount watch`: keeps a file, or whatever a command controls, in step with a selection of members.
+//! `headcount watch`: keeps a file, or whatever a command controls, in step with a selection of
+//! members.
 //!
-//! It acts on state, not on events. An event only makes it read the agent's view again, and it compares the selection
-//! in that view with the last one that it has handled. So a lost event, an absent agent or a failed command can delay
-//! a change, but cannot lose it. A change that is undone before the next run is not reported.
+//! It acts on state, not on events. An event only makes it read the agent's view again, and it
+//! compares the selection in that view with the last one that it has handled. So a lost event, an
+//! absent agent or a failed command can delay a change, but cannot lose it. A change that is undone
+//! before the next run is not reported.
 //!
-//! A restarted agent does not list the members that failed or left before its start. If the watcher last saw such
-//! members as live or down, they get the status `forgotten`, and count as down. The watcher itself stores nothing, so it
-//! reports no removals after its own restart.
+//! A restarted agent does not list the members that failed or left before its start. If the watcher
+//! last saw such members as live or down, they get the status `forgotten`, and count as down. The
+//! watcher itself stores nothing, so it reports no removals after its own restart.
 
 mod alone;
 mod disk;
@@ -74,20 +76,24 @@ pub(crate) struct Args {
     #[arg(long, value_name = "KEY")]
     address_tag: Option<String>,
 
-    /// Template of the file: nginx, haproxy, prometheus, hosts, or the path of a Jinja template. SIGHUP reads it again
+    /// Template of the file: nginx, haproxy, prometheus, hosts, or the path of a Jinja template.
+    /// SIGHUP reads it again
     #[arg(long, value_name = "NAME|PATH", requires = "write")]
     template: Option<PathBuf>,
 
-    /// File to keep up to date. The command runs only if the file has changed, and once at the start
+    /// File to keep up to date. The command runs only if the file has changed, and once at the
+    /// start
     #[arg(long, value_name = "FILE", requires = "template")]
     write: Option<PathBuf>,
 
-    /// Writes the file also if no member is selected, or the template gives no text. Default: the last file stays
+    /// Writes the file also if no member is selected, or the template gives no text. Default: the
+    /// last file stays
     #[arg(long, requires = "write")]
     allow_empty: bool,
 
-    /// Keeps silent members in the file while a network partition is likely, and lists members with a failing check if
-    /// none serves. Default: on for --serving with the templates nginx and haproxy, unless --allow-empty is given
+    /// Keeps silent members in the file while a network partition is likely, and lists members with
+    /// a failing check if none serves. Default: on for --serving with the templates nginx and
+    /// haproxy, unless --allow-empty is given
     #[arg(
         long,
         num_args = 0..=1,
@@ -98,12 +104,14 @@ pub(crate) struct Args {
     )]
     fail_open: Option<bool>,
 
-    /// Reports members that the agent cannot reach as failed, even if the agent is isolated. For alerts and Serf
-    /// handlers; turns --fail-open off. Default: the last selection stays while the agent is isolated
+    /// Reports members that the agent cannot reach as failed, even if the agent is isolated. For
+    /// alerts and Serf handlers; turns --fail-open off. Default: the last selection stays while the
+    /// agent is isolated
     #[arg(long)]
     unreachable_as_failed: bool,
 
-    /// Shell command that checks the new file in its place, before the command runs. If it fails, the old file returns
+    /// Shell command that checks the new file in its place, before the command runs. If it fails,
+    /// the old file returns
     #[arg(long, value_name = "COMMAND", requires = "write")]
     validate: Option<OsString>,
 
@@ -268,7 +276,8 @@ async fn handle_changes(
     mut hangups: Signal,
 ) -> Result<(), Failure> {
     let mut child_exits = signals::child_exits()?;
-    // A script may wait for the file to appear. So no placeholder is written while the first view is on its way.
+    // A script may wait for the file to appear. So no placeholder is written while the first view
+    // is on its way.
     let mut recheck_at = Instant::now() + RECHECK_INTERVAL;
 
     loop {

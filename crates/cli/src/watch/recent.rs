@@ -31,7 +31,8 @@ impl RecentViews {
         )
     }
 
-    /// A view with the live members, the recent failures and leaves, and all `needed` members that the agent knows.
+    /// A view with the live members, the recent failures and leaves, and all `needed` members that
+    /// the agent knows.
     pub(super) async fn read(
         &mut self,
         agent: &Agent,

@@ -1,7 +1,8 @@
 //! Runs a user's template in a child process with resource limits.
 //!
-//! One line of a template can exhaust the memory or the stack, and MiniJinja has no limit for either. The abort then
-//! ends only the child, `headcount watch-render`. Its input and its output are one JSON document each.
+//! One line of a template can exhaust the memory or the stack, and MiniJinja has no limit for
+//! either. The abort then ends only the child, `headcount watch-render`. Its input and its output
+//! are one JSON document each.
 
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;

@@ -27,7 +27,8 @@ pub(super) struct Context {
     members: Vec<MemberContext>,
 }
 
-/// The fields whose change causes a new rendering. Any other field could be out of date in the file.
+/// The fields whose change causes a new rendering. Any other field could be out of date in the
+/// file.
 #[derive(Serialize, Deserialize)]
 struct MemberContext {
     name: String,

@@ -1,4 +1,5 @@
-//! When to handle the selection: at once after a single change, once for a burst of changes, and again after a failure.
+//! When to handle the selection: at once after a single change, once for a burst of changes, and
+//! again after a failure.
 
 use std::time::Duration;
 

@@ -17,9 +17,11 @@ pub(super) const FORGOTTEN: &str = "forgotten";
 pub(super) struct Selector {
     pub(super) filter: Filter,
     pub(super) address_tag: Option<String>,
-    /// Also selects the members that do not serve, unless they have left. `FailOpen` then chooses among them.
+    /// Also selects the members that do not serve, unless they have left. `FailOpen` then chooses
+    /// among them.
     pub(super) fails_open: bool,
-    /// Gives unreachable members the status `failed`. An isolated agent declares no failures itself.
+    /// Gives unreachable members the status `failed`. An isolated agent declares no failures
+    /// itself.
     pub(super) unreachable_as_failed: bool,
 }
 
@@ -95,8 +97,9 @@ fn with_status(member: &MemberView, status: &str) -> MemberView {
     MemberView { status: status.to_owned(), ..member.clone() }
 }
 
-/// The address in a tag: `ip:port`, or `:port` at the member's own IP address. An address that a proxy would refuse
-/// is invalid, because one such member would block every reload. So is one that means something else on this host.
+/// The address in a tag: `ip:port`, or `:port` at the member's own IP address. An address that a
+/// proxy would refuse is invalid, because one such member would block every reload. So is one that
+/// means something else on this host.
 fn endpoint(member: &MemberView, key: &str, own_ip: Option<IpAddr>) -> Option<SocketAddr> {
     let value = member.tags.get(key)?;
     let address = match value.strip_prefix(':') {
@@ -122,7 +125,8 @@ fn endpoint(member: &MemberView, key: &str, own_ip: Option<IpAddr>) -> Option<So
 }
 
 impl Member {
-    /// Whether the command must hear of the change. A suspicion does not count, because most are refuted.
+    /// Whether the command must hear of the change. A suspicion does not count, because most are
+    /// refuted.
     fn differs_from(&self, other: &Member) -> bool {
         let (this, other) = (&self.view, &other.view);
         let ending = |member| Some(State::of(member)).filter(|state| !state.is_live());

@@ -1,7 +1,9 @@
-//! Runs the command as Serf runs a handler of member events: once for each kind of event, with a line for each member.
+//! Runs the command as Serf runs a handler of member events: once for each kind of event, with a
+//! line for each member.
 //!
-//! The command gets `SERF_EVENT` (`member-join`, `member-leave`, `member-failed` or `member-update`), `SERF_SELF_NAME`,
-//! `SERF_SELF_ROLE` and `SERF_TAG_*`, and reads Serf's columns. As in Serf, a failed run is logged and not repeated.
+//! The command gets `SERF_EVENT` (`member-join`, `member-leave`, `member-failed` or
+//! `member-update`), `SERF_SELF_NAME`, `SERF_SELF_ROLE` and `SERF_TAG_*`, and reads Serf's columns.
+//! As in Serf, a failed run is logged and not repeated.
 //!
 //! - A live member that stops matching the filter counts as leaving.
 //! - There is no `member-reap`.
@@ -15,7 +17,8 @@ use super::selection::{FORGOTTEN, Member, Members, Selection};
 use crate::runner::log::say;
 use crate::runner::{Command, serf};
 
-/// In the order of the runs. Removals come first, because a new member may have the address of a removed one.
+/// In the order of the runs. Removals come first, because a new member may have the address of a
+/// removed one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     Failed,
@@ -35,7 +38,8 @@ impl Event {
     }
 }
 
-/// As in Serf, a run that fails is logged and not repeated. Many handlers exit with 1 for events that they ignore.
+/// As in Serf, a run that fails is logged and not repeated. Many handlers exit with 1 for events
+/// that they ignore.
 pub(super) async fn run(command: &Command, selection: &Selection, handled: &Members) {
     for (event, members) in events(selection, handled) {
         let lines: String = members.iter().map(|member| line(&member.view)).collect();

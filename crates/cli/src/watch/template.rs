@@ -1,12 +1,15 @@
 //! The shipped templates and those of the user.
 //!
-//! A file named `hosts` in the working directory takes precedence over the shipped template of that name.
+//! A file named `hosts` in the working directory takes precedence over the shipped template of that
+//! name.
 //!
 //! # Limits
 //! - There are no macros or includes.
-//! - Printing or comparing a missing value is an error, except in filters such as `selectattr` and `indent`.
+//! - Printing or comparing a missing value is an error, except in filters such as `selectattr` and
+//!   `indent`.
 //! - A template has at most 1 MiB, and writes at most 64 MiB.
-//! - A user's template runs in a child process, which may use 10 s of CPU time and, on Linux, 512 MiB of memory.
+//! - A user's template runs in a child process, which may use 10 s of CPU time and, on Linux,
+//!   512 MiB of memory.
 //!
 //! Past a limit the template fails, and the file stays as it is.
 
@@ -60,7 +63,8 @@ impl Template {
     /// Compiles the shipped template of this name, or else the file at this path, to render `file`.
     ///
     /// # Errors
-    /// The template cannot be read or has a syntax error, or a shipped template would give an invalid file.
+    /// The template cannot be read or has a syntax error, or a shipped template would give an
+    /// invalid file.
     pub(super) fn load(
         path: &Path,
         file: &Path,

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use super::ended::EndedPeers;
 use crate::assessment::{Distrust, State};
 
-/// How long the cluster may take to find an agent that has restarted without seeds. Such an agent counts as joined at
-/// once, although it is still alone.
+/// How long the cluster may take to find an agent that has restarted without seeds. Such an agent
+/// counts as joined at once, although it is still alone.
 const REJOIN_TIME: Duration = Duration::from_secs(30);
 
 /// How long a restarted agent may take from its first peer to the whole member list.
@@ -31,8 +31,8 @@ pub(super) struct Trust {
     generation: Option<u64>,
     /// While the agent's view lacks some of `peers`: the length of the grace period, and its start.
     grace: Option<(Duration, Instant)>,
-    /// Members that were live or down, and then were not listed at all. A restarted agent does not learn of the members
-    /// that failed or left before its start.
+    /// Members that were live or down, and then were not listed at all. A restarted agent does not
+    /// learn of the members that failed or left before its start.
     forgotten: BTreeMap<String, (MemberView, Instant)>,
 }
 
@@ -51,7 +51,8 @@ impl Trust {
         // An agent in rejoin back-off is no member, but still learns of every change.
         let waits_to_rejoin =
             view.problems.iter().any(|problem| problem.is(ProblemKind::BackingOff));
-        // The members and the problems of a view are not read at the same instant, so both are checked.
+        // The members and the problems of a view are not read at the same instant, so both are
+        // checked.
         let reaches_none = !peers.is_empty() && peers.iter().all(|peer| peer.unreachable);
         let distrust = Distrust::all(view)
             .chain((!is_member).then_some(Distrust::NotJoined))
@@ -74,7 +75,8 @@ impl Trust {
                 return Err(format!("{} does not know all of its former peers yet", view.node));
             }
         }
-        // Without a restart, a member that was down is gone on purpose, as after `headcount forget`.
+        // Without a restart, a member that was down is gone on purpose, as after
+        // `headcount forget`.
         let generation = own.first().map(|own| own.generation);
         if std::mem::replace(&mut self.generation, generation) != generation {
             unlisted.extend(self.down.iter().filter(|member| !is_listed(&member.name)));

@@ -33,7 +33,8 @@ fn missing_for_hours(count: usize) -> (Agent, TempDir) {
     (agent, folder)
 }
 
-/// A proxy for the agent. Returns its address, and the bytes that the agent has sent on each connection.
+/// A proxy for the agent. Returns its address, and the bytes that the agent has sent on each
+/// connection.
 fn counting_proxy(agent: &Agent) -> (String, Arc<Mutex<Vec<usize>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("bound").to_string();

@@ -112,7 +112,8 @@ fn census_counts_all_members_and_names_silent_ones() {
     assert!(text.contains("\n1 view among 3 nodes: converged\nseen by  a, b, c\n"), "{text}");
     assert_eq!(text.matches("converg").count(), 1, "one verdict: {text}");
     c.signal("STOP");
-    // The census asks c until c is declared failed, which may happen before or after the view is taken.
+    // The census asks c until c is declared failed, which may happen before or after the view is
+    // taken.
     let ended = headcount(&["view", "--census", "--agent", &a.http]);
     let silent = ended.code == Some(1) && ended.stdout.ends_with("\nno answer: c\n");
     assert!(silent || ended.stdout.contains("1 down"), "{:?} {}", ended.code, ended.stdout);

@@ -131,7 +131,8 @@ fn a_history_file_that_cannot_be_written_is_refused() {
 
 #[test]
 fn an_unreachable_agent_is_reported_with_its_address() {
-    // On Linux, a loopback address that only this process uses, with a port that nothing listens on.
+    // On Linux, a loopback address that only this process uses, with a port that nothing listens
+    // on.
     let [.., high, middle, low] = std::process::id().to_be_bytes();
     let address = match cfg!(target_os = "linux") {
         true => format!("127.{}.{middle}.{low}:9", high | 0x80),

@@ -78,8 +78,9 @@ fn serving(agent: &Agent) -> Value {
     get(agent, "/v1/members/a")["serving"].clone()
 }
 
-/// The serving state of the new process of `a`, once it has joined `peer`. While `peer` considers the previous process
-/// alive, the new one waits for the name, and both agents show the previous process.
+/// The serving state of the new process of `a`, once it has joined `peer`. While `peer` considers
+/// the previous process alive, the new one waits for the name, and both agents show the previous
+/// process.
 fn serving_after_restart(a: &Agent, peer: &Agent) -> Value {
     let mut member = Value::Null;
     for agent in [peer, a] {
@@ -108,7 +109,8 @@ fn follow_next_process(agent: &Agent) -> impl Iterator<Item = String> + use<> {
     follow(agent, get(agent, "/v1/members/a")["generation"].clone())
 }
 
-/// The serving state of `a` in each event of this agent from now on, except for those of one generation.
+/// The serving state of `a` in each event of this agent from now on, except for those of one
+/// generation.
 fn follow(agent: &Agent, except: Value) -> impl Iterator<Item = String> + use<> {
     let mut stream = TcpStream::connect(&agent.http).expect("it listens");
     stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("not zero");

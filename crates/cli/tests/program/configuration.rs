@@ -139,7 +139,8 @@ fn a_second_signal_interrupts_a_graceful_leave() {
     eventually("both are members", || a.members().len() == 2);
     // A stopped peer does not acknowledge, so that the agent waits for it.
     b.signal("STOP");
-    // The agent is stopped meanwhile. Otherwise it could give up that wait before the second signal is sent.
+    // The agent is stopped meanwhile. Otherwise it could give up that wait before the second signal
+    // is sent.
     a.signal("STOP");
     a.signal("TERM");
     a.signal("INT");

@@ -1,4 +1,5 @@
-//! Which processes of an unfinished command end with it, under wrappers that leave its process group.
+//! Which processes of an unfinished command end with it, under wrappers that leave its process
+//! group.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
@@ -24,7 +25,8 @@ wait
 const ENDED: [&str; 5] = ["timeout", "orphan", "su", "runuser", "output"];
 const SERVICES: [&str; 2] = ["service", "worker"];
 
-/// Records the processes that still run when the demotion begins. A killed process has SIGKILL pending until it exits.
+/// Records the processes that still run when the demotion begins. A killed process has SIGKILL
+/// pending until it exits.
 const DEMOTE: &str = r#"
 for name in timeout orphan su runuser output; do
     test ! -e $name || ! status=$(cat /proc/$(cat $name)/status) ||
@@ -51,11 +53,12 @@ fn process(voter: &Voter, file: &str) -> u32 {
     voter.written(file).trim().parse().expect("a process id")
 }
 
-/// Starts a candidate with a high priority. `lead` waits only 200 ms for its search for descendants, and the other
-/// tests can keep the search from running for that long.
+/// Starts a candidate with a high priority. `lead` waits only 200 ms for its search for
+/// descendants, and the other tests can keep the search from running for that long.
 fn with_priority(start: impl FnOnce() -> Running + Send) -> Running {
     let raised = || {
-        // On Linux, this affects only the calling thread and its children. Some containers forbid it.
+        // On Linux, this affects only the calling thread and its children. Some containers forbid
+        // it.
         let _ = rustix::process::setpriority_process(None, -20);
         start()
     };
@@ -182,7 +185,8 @@ fn a_command_of_watch_ends_with_its_descendants() {
 fn the_exit_waits_for_a_slow_search_and_gives_up_on_a_blocked_search() {
     for is_blocked in [false, true] {
         let Some(voter) = voter() else { return };
-        // The program reads the boot id when it starts the command, and again when it searches. A FIFO delays the search.
+        // The program reads the boot id when it starts the command, and again when it searches. A
+        // FIFO delays the search.
         let script = r#"mkfifo boot && mount --bind boot /proc/sys/kernel/random/boot_id &&
                         { echo 1 > boot & exec "$@"; }"#;
         let wrapper = ["unshare", "--mount", "sh", "-c", script, "-"];
@@ -206,10 +210,12 @@ fn the_exit_waits_for_a_slow_search_and_gives_up_on_a_blocked_search() {
 #[test]
 fn a_blocked_search_does_not_make_the_shutdown_of_lead_time_out() {
     let Some(voter) = voter() else { return };
-    // The search blocks when it reads this FIFO. The program's mount namespace hides it from other processes.
+    // The search blocks when it reads this FIFO. The program's mount namespace hides it from other
+    // processes.
     let promote = "mkfifo stat; mount --bind stat /proc/1/stat && exec sh work inside";
     let hooks = ["--on-promote", promote, "--on-demote", "true"];
-    // The shutdown times out after 2.8 s, the sum of these times. Other commands wait 3 s for a search.
+    // The shutdown times out after 2.8 s, the sum of these times. Other commands wait 3 s for a
+    // search.
     let options = ["lead", "--group=g", "--lease=1800ms", "--command-timeout=1s"];
     let arguments = [options, hooks].concat();
     let mut candidate = with_priority(|| wrapped(&voter, &["unshare", "--mount"], &arguments));

@@ -1,4 +1,5 @@
-//! The settings of the protocol, and the commands that show what it spreads: versions, load and uptime.
+//! The settings of the protocol, and the commands that show what it spreads: versions, load and
+//! uptime.
 
 use headcount_tests::{Agent, assert_refused, cluster_name, eventually, headcount};
 use serde_json::json;

@@ -35,7 +35,8 @@ fn accept_loss(answers: &[(u16, &'static str)]) -> Finished {
     run_against(answers.to_vec(), &["lead", "--group", "db", "--accept-loss"])
 }
 
-/// Runs `resign --to pg2`. The agent reports a vacant seat `polls` times, then `next`, and then an error.
+/// Runs `resign --to pg2`. The agent reports a vacant seat `polls` times, then `next`, and then an
+/// error.
 fn resign(polls: usize, next: (u16, &'static str)) -> Finished {
     let resigned = (200, r#"{"group": "db", "member": "pg1", "token": 1, "since_ms": 1}"#);
     let answers = [vec![LEADS; 4], vec![resigned, LEADS], vec![VACANT; polls], vec![next, REFUSED]];

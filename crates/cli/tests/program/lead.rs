@@ -30,8 +30,8 @@ impl Voter {
         self.candidate_with(&[])
     }
 
-    /// Starts a candidate with these options. Its commands run in the directory, and those that are not among the
-    /// options write to `log`.
+    /// Starts a candidate with these options. Its commands run in the directory, and those that are
+    /// not among the options write to `log`.
     pub(crate) fn candidate_with(&self, options: &[&str]) -> Running {
         self.candidate_logging_to(Stdio::piped(), options)
     }

@@ -183,7 +183,8 @@ fn a_switchover_to_a_replica_that_stays_behind_is_refused() {
     let rule = ["--hosts=a,b", "--max-lag=39"];
     let [_leader, mut replica] =
         [(a, "a"), (b, "b")].map(|(at, name)| candidate_with(&voter, at, name, &rule));
-    // A replica is a candidate before and after its hook `--on-follow`, but not while the hook runs.
+    // A replica is a candidate before and after its hook `--on-follow`, but not while the hook
+    // runs.
     replica.says("copies");
     until(b, "leaders", "g b can lead 1:30 40 B");
     let orders = [&["resign", "g"][..], &["resign", "g", "--to=b"]];

@@ -1,4 +1,5 @@
-//! The processes of `headcount lead`: the program, its guard, and others that want the same service.
+//! The processes of `headcount lead`: the program, its guard, and others that want the same
+//! service.
 
 use std::fs::{create_dir, remove_file};
 use std::io::Write;

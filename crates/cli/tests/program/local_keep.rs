@@ -1,4 +1,5 @@
-//! `headcount local --keep`: faults over HTTP and at the prompt, and the walk through `docs/local.md`.
+//! `headcount local --keep`: faults over HTTP and at the prompt, and the walk through
+//! `docs/local.md`.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -76,7 +77,8 @@ impl Local {
         shell
     }
 
-    /// Runs the commands of a `console` block. One that has a sample is repeated until it prints it.
+    /// Runs the commands of a `console` block. One that has a sample is repeated until it prints
+    /// it.
     fn follow(&self, block: &str) {
         for step in block.split("\n$ ").skip(1) {
             let (line, sample) = step.split_once('\n').unwrap_or((step, ""));
@@ -339,7 +341,8 @@ fn the_prompt_edits_and_runs_commands_and_survives_the_end_of_input() {
     session.expect("", "local> ");
     session.expect("kill n3\n", ": n3 failed");
     session.expect("\x1b[A\n", "error: n3 is killed; restart it first");
-    // The editor drops keys that it reads together with Ctrl-D, so these are typed until they arrive.
+    // The editor drops keys that it reads together with Ctrl-D, so these are typed until they
+    // arrive.
     eventually("the next prompt", || {
         session.screen().rsplit("restart it first").next().is_some_and(|it| it.contains("local> "))
     });

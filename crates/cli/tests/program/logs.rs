@@ -51,7 +51,8 @@ fn a_log_has_sentences_with_stable_fields() {
     assert_eq!(failed["level"], "WARN");
     assert!(failed["reason"] == "refused" || failed["reason"] == "silent", "{failed}");
 
-    // Wrong seeds: nothing listens, a name that does not resolve, another protocol, another cluster.
+    // Wrong seeds: nothing listens, a name that does not resolve, another protocol, another
+    // cluster.
     let other = Agent::start("other", &["--cluster", "other"]);
     let wrong = ["127.0.0.1:9", "no-such-host.invalid:1", &a.http, &other.gossip];
     let seeds = wrong.iter().flat_map(|seed| ["--seed", seed]);

@@ -14,7 +14,8 @@ fn printed(agent: &Agent, command: &str) -> String {
     headcount(&args).stdout
 }
 
-/// Starts a, b and c, and kills c. Returns the others as soon as a reports the failure, and that event.
+/// Starts a, b and c, and kills c. Returns the others as soon as a reports the failure, and that
+/// event.
 fn after_a_failure(options: &[&str]) -> ([Agent; 2], Value) {
     // A busy host must not make a live member fail.
     let options = [options, &["--detection-time", "2s"]].concat();

@@ -1,4 +1,5 @@
-//! Plausible mistakes of an operator, and unusual names. Nothing is lost, and no status looks better than it is.
+//! Plausible mistakes of an operator, and unusual names. Nothing is lost, and no status looks
+//! better than it is.
 
 use std::fs;
 use std::net::UdpSocket;

@@ -1,4 +1,5 @@
-//! The spread of updates on the page of `headcount sim plot`, against the nodes' own tables and messages.
+//! The spread of updates on the page of `headcount sim plot`, against the nodes' own tables and
+//! messages.
 
 use std::collections::BTreeSet;
 use std::fs;

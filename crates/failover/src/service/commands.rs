@@ -18,7 +18,8 @@ use crate::retry::Retry;
 const POSITION_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Starts the next hook, or kills the running hook if it has timed out or no longer fits the role.
+    /// Starts the next hook, or kills the running hook if it has timed out or no longer fits the
+    /// role.
     pub(super) fn drive_hooks(&mut self, now: Time) {
         let Some(running) = &self.running else {
             if let Some(hook) = self.next_hook(now) {
@@ -67,7 +68,8 @@ impl Service {
             (_, Hook::Fence) => true,
             (Role::Demoting { .. }, _) => false,
             (Role::Candidate { .. }, _) if self.stop_reason.is_some() => false,
-            // A pause lets `--on-follow` finish, because an interruption could leave the replica half configured.
+            // A pause lets `--on-follow` finish, because an interruption could leave the replica
+            // half configured.
             (_, Hook::Follow(leader)) => {
                 self.duty.is_paused() || self.following.leader.as_ref() == Some(leader)
             }
@@ -77,8 +79,8 @@ impl Service {
         }
     }
 
-    /// Whether this service is healthy, and has yet to stop replicating and measure its position for the current
-    /// vacancy.
+    /// Whether this service is healthy, and has yet to stop replicating and measure its position
+    /// for the current vacancy.
     fn must_seal(&self) -> bool {
         let is_new = self.vacancy().is_some_and(|round| Some(round) != self.position.round);
         is_new && self.checks.failures < UNHEALTHY_CHECKS

@@ -15,7 +15,8 @@ impl Service {
         OBSTACLES.iter().find_map(|about| self.problems.get(about)).map(|(_, text)| text.as_str())
     }
 
-    /// A warning if the service may be, or may have been, a second primary. It has the format of a hook's warning.
+    /// A warning if the service may be, or may have been, a second primary. It has the format of a
+    /// hook's warning.
     pub fn split_brain_warning(&self) -> Option<&'static str> {
         let is_undemoted = matches!(self.role, Role::Candidate { .. })
             && !self.demotion.is_done

@@ -1,4 +1,5 @@
-//! The state machine that promotes and demotes the service on one host. It has no clock and does no I/O.
+//! The state machine that promotes and demotes the service on one host. It has no clock and does no
+//! I/O.
 //!
 //! ```text
 //!                     the seat is granted
@@ -8,8 +9,8 @@
 //!       demoted, or the seat is free
 //! ```
 //!
-//! One hook runs at a time. A hook that no longer fits the role is killed before the next one starts. During a pause
-//! (maintenance mode), the role does not change.
+//! One hook runs at a time. A hook that no longer fits the role is killed before the next one
+//! starts. During a pause (maintenance mode), the role does not change.
 
 mod commands;
 mod diagnosis;
@@ -28,20 +29,23 @@ use crate::record::Record;
 use crate::retry::Retry;
 use reports::Reports;
 
-/// `--check` runs every `lease / CHECK_DIVISOR` on a leader and after a failure, and otherwise once per lease.
+/// `--check` runs every `lease / CHECK_DIVISOR` on a leader and after a failure, and otherwise once
+/// per lease.
 const CHECK_DIVISOR: u32 = 4;
 
 /// A service is not healthy after this many failed checks in a row.
 const UNHEALTHY_CHECKS: u32 = 2;
 
-/// A former leader waits this many leases before it competes again, so that another candidate can take over.
+/// A former leader waits this many leases before it competes again, so that another candidate can
+/// take over.
 const COOLDOWN_LEASES: u32 = 2;
 
-/// Unless the demotion has succeeded, `--fence` runs `lease / FENCE_DIVISOR` before the lease expires.
+/// Unless the demotion has succeeded, `--fence` runs `lease / FENCE_DIVISOR` before the lease
+/// expires.
 const FENCE_DIVISOR: u32 = 10;
 
-/// The leader is forgotten after gossip has named none for `lease / LEADER_GONE_DIVISOR`. A shorter gap may only be a
-/// restart of its agent.
+/// The leader is forgotten after gossip has named none for `lease / LEADER_GONE_DIVISOR`. A shorter
+/// gap may only be a restart of its agent.
 const LEADER_GONE_DIVISOR: u32 = 2;
 
 /// Timers stop while the host is suspended, so the clock is read at least this often.
@@ -121,24 +125,28 @@ struct PositionRuns {
 struct Lease {
     /// Replaced whenever the term of `claim` changes, so that an expired lease cannot be renewed.
     campaign: Campaign,
-    /// The lease request. Its term changes after each leadership. A leader keeps it across a pause or a new watchdog.
+    /// The lease request. Its term changes after each leadership. A leader keeps it across a pause
+    /// or a new watchdog.
     claim: Claim,
     /// A lease request is unanswered. There is at most one.
     is_claim_in_flight: bool,
-    /// The last lease, from its grant until the service is demoted. It may outlast `role`. The next watchdog reads it
-    /// to continue the leadership or the demotion; `is_promoted` in it is cleared as soon as a demotion begins.
+    /// The last lease, from its grant until the service is demoted. It may outlast `role`. The next
+    /// watchdog reads it to continue the leadership or the demotion; `is_promoted` in it is cleared
+    /// as soon as a demotion begins.
     seat: Option<Record>,
-    /// The token of the last leadership that has ended. Its release may have been lost, or never sent.
+    /// The token of the last leadership that has ended. Its release may have been lost, or never
+    /// sent.
     ended_token: Option<Token>,
-    /// A release is unanswered. The exit waits for it until this time, when the lease expires anyway.
+    /// A release is unanswered. The exit waits for it until this time, when the lease expires
+    /// anyway.
     release_deadline: Option<Time>,
 }
 
 /// The runs of `--check`.
 #[derive(Debug)]
 struct CheckRuns {
-    /// Failed checks in a row. At [`UNHEALTHY_CHECKS`] a leader steps down and a candidate does not compete. Each
-    /// candidacy starts at that limit, so it needs a successful check first.
+    /// Failed checks in a row. At [`UNHEALTHY_CHECKS`] a leader steps down and a candidate does not
+    /// compete. Each candidacy starts at that limit, so it needs a successful check first.
     failures: u32,
     /// Failed checks in a row since `--on-follow` last succeeded.
     failures_since_follow: u32,
@@ -160,14 +168,15 @@ struct FitnessRuns {
 /// The leader to follow, and the runs of `--on-follow`.
 #[derive(Debug)]
 struct Following {
-    /// The other member that leads. With `rules.replication` it comes from the voters alone, otherwise from gossip.
+    /// The other member that leads. With `rules.replication` it comes from the voters alone,
+    /// otherwise from gossip.
     leader: Option<Leader>,
     /// When gossip last named a leader. Unused with `rules.replication`.
     leader_seen: Time,
     /// With `rules.replication`, the last token seen in gossip. A change only triggers a report.
     gossip_token: Option<Token>,
-    /// The highest token that the service has followed or held. Only a leader with a higher token is followed, so 0
-    /// makes `--on-follow` run again.
+    /// The highest token that the service has followed or held. Only a leader with a higher token
+    /// is followed, so 0 makes `--on-follow` run again.
     highest_token: Token,
     /// When a failed `--on-follow` is repeated.
     retry: Retry,
@@ -177,24 +186,31 @@ struct Following {
 ///
 /// The safety rules, which the fields below refine:
 ///
-/// 1. `--on-promote` runs only in `Role::Leader`, and that role ends at the deadline of `lease.campaign`.
-/// 2. The seat is released only after `demotion.is_done`. Otherwise the lease expires, and `--fence` runs before that.
+/// 1. `--on-promote` runs only in `Role::Leader`, and that role ends at the deadline of
+///    `lease.campaign`.
+/// 2. The seat is released only after `demotion.is_done`. Otherwise the lease expires, and
+///    `--fence` runs before that.
 /// 3. A token is used for one leadership only, because each new candidacy has a new term.
-/// 4. A position counts for an election only if it was measured for that vacancy, after the demotion.
+/// 4. A position counts for an election only if it was measured for that vacancy, after the
+///    demotion.
 pub struct Service {
     /// Never changes.
     rules: Rules,
-    /// No hook changes the service unless this is `Active`. A pause freezes `role` and clears `lease.seat`.
+    /// No hook changes the service unless this is `Active`. A pause freezes `role` and clears
+    /// `lease.seat`.
     duty: Duty,
-    /// At the start, no hook changes the service until this time, or until the voters have said whether the group is
-    /// paused. Always `None` if an earlier process has left a seat, whose demotion cannot wait.
+    /// At the start, no hook changes the service until this time, or until the voters have said
+    /// whether the group is paused. Always `None` if an earlier process has left a seat, whose
+    /// demotion cannot wait.
     startup_wait_until: Option<Time>,
-    /// The role that the service should have. `demotion` and `lease.seat` say whether it may still be a primary.
+    /// The role that the service should have. `demotion` and `lease.seat` say whether it may still
+    /// be a primary.
     role: Role,
-    /// When the current or last leadership ends, the service does not compete for [`COOLDOWN_LEASES`] leases.
+    /// When the current or last leadership ends, the service does not compete for
+    /// [`COOLDOWN_LEASES`] leases.
     needs_cooldown: bool,
-    /// This host has resigned in an asynchronous group, and no member has led since. Other hosts may lack its last
-    /// writes.
+    /// This host has resigned in an asynchronous group, and no member has led since. Other hosts
+    /// may lack its last writes.
     hands_over: bool,
     /// Why the program must exit. Never cleared. Once it is set, no candidacy begins.
     stop_reason: Option<String>,
@@ -210,11 +226,11 @@ pub struct Service {
     /// Unused without `rules.replication`.
     position: PositionRuns,
     following: Following,
-    /// `is_done` only while the service is known not to be a primary. Reset by a grant and, on a candidate, by the end
-    /// of a pause or a `--position` that prints `primary`.
+    /// `is_done` only while the service is known not to be a primary. Reset by a grant and, on a
+    /// candidate, by the end of a pause or a `--position` that prints `primary`.
     demotion: Demotion,
-    /// A lease has expired before the service was demoted or fenced. A later `--on-follow` does not clear this, because
-    /// it does not show that `--on-demote` works. Used only for a warning.
+    /// A lease has expired before the service was demoted or fenced. A later `--on-follow` does not
+    /// clear this, because it does not show that `--on-demote` works. Used only for a warning.
     was_demoted_late: bool,
 
     /// When each lasting problem was last logged, and its latest text.
@@ -226,8 +242,9 @@ pub struct Service {
 }
 
 impl Service {
-    /// Starts without assuming that the service is demoted. `term` is random. `seat` is this host's last lease, if no
-    /// demotion followed it. With `resumes`, a promoted service keeps leading on that lease if it is still valid.
+    /// Starts without assuming that the service is demoted. `term` is random. `seat` is this host's
+    /// last lease, if no demotion followed it. With `resumes`, a promoted service keeps leading on
+    /// that lease if it is still valid.
     pub fn new(now: Time, rules: Rules, term: u64, seat: Option<Record>, resumes: bool) -> Service {
         let candidate = headcount_lead::Candidate { name: String::new(), term };
         let mut claim = Claim { group: rules.group.clone(), candidate, lease: rules.lease };
@@ -239,8 +256,8 @@ impl Service {
                 Role::Leader { token: seat.token, is_promoted: true }
             }
             Some(Record { token, free_at, .. }) => {
-                // Even if the lease has expired, allow time for one `--on-demote` before `--fence`: somebody may have
-                // demoted the service in the meantime.
+                // Even if the lease has expired, allow time for one `--on-demote` before `--fence`:
+                // somebody may have demoted the service in the meantime.
                 let late = now + lease_margin(rules.lease);
                 Role::Demoting { token, free_at: if now < free_at { free_at } else { late } }
             }
@@ -304,12 +321,14 @@ impl Service {
         Service { duty, startup_wait_until: None, ..self }
     }
 
-    /// Write this to the disk before a report, and before a hook that [needs it](Hook::needs_saved_duty).
+    /// Write this to the disk before a report, and before a hook that
+    /// [needs it](Hook::needs_saved_duty).
     pub fn duty(&self) -> Duty {
         self.duty
     }
 
-    /// What to do now. Call it again until it returns `None`, then at [`Service::wake_at`] and after each event.
+    /// What to do now. Call it again until it returns `None`, then at [`Service::wake_at`] and
+    /// after each event.
     pub fn poll(&mut self, now: Time) -> Option<Action> {
         if self.actions.is_empty() {
             self.wake = now + POLL_INTERVAL;
@@ -344,7 +363,8 @@ impl Service {
         self.lease.seat
     }
 
-    /// Whether the initial demotion has been attempted or is not needed, so that the agent may be contacted.
+    /// Whether the initial demotion has been attempted or is not needed, so that the agent may be
+    /// contacted.
     pub fn has_begun(&self) -> bool {
         self.demotion.was_tried
             || self.duty != Duty::Active
@@ -355,16 +375,17 @@ impl Service {
         self.demotion.is_done && self.duty == Duty::Active
     }
 
-    /// Whether the program is stopping and only waits to retry a demotion, with no lease left to release.
+    /// Whether the program is stopping and only waits to retry a demotion, with no lease left to
+    /// release.
     pub fn only_tries_to_demote(&self) -> bool {
         let is_candidate = matches!(self.role, Role::Candidate { .. });
         let is_idle = self.running.is_none() && !self.demotion.is_done;
         self.stop_reason.is_some() && is_candidate && is_idle
     }
 
-    /// The liveness timestamp to save with the [seat](Service::seat). While the watchdog only waits to retry a
-    /// demotion, it gives up its lock and cannot write. So the [`Watch`](crate::Watch) must expect no write before that
-    /// retry.
+    /// The liveness timestamp to save with the [seat](Service::seat). While the watchdog only waits
+    /// to retry a demotion, it gives up its lock and cannot write. So the [`Watch`](crate::Watch)
+    /// must expect no write before that retry.
     pub fn alive_until(&self, now: Time) -> Time {
         if self.only_tries_to_demote() { self.demotion.retry.at().max(now) } else { now }
     }
@@ -374,10 +395,12 @@ impl Service {
         self.stop_reason.get_or_insert_with(|| why.to_owned());
     }
 
-    /// Handles the leader that the agent knows from gossip. `None` if nobody leads, or this member does.
+    /// Handles the leader that the agent knows from gossip. `None` if nobody leads, or this member
+    /// does.
     pub fn sees(&mut self, now: Time, leader: Option<Leader>) {
         if self.rules.replication.is_some() {
-            // Only the arbiter is trusted to name the leader. A change in gossip is a reason to ask it.
+            // Only the arbiter is trusted to name the leader. A change in gossip is a reason to ask
+            // it.
             let token = leader.map(|leader| leader.token);
             if std::mem::replace(&mut self.following.gossip_token, token) != token {
                 self.reports.make_due();
@@ -401,7 +424,8 @@ impl Service {
             ),
         }
         if matches!(answer, Ok(Answer::Granted(_))) {
-            // A late grant must be renewed at once. Skip `--fitness`, because this candidate has already won.
+            // A late grant must be renewed at once. Skip `--fitness`, because this candidate has
+            // already won.
             self.fitness.value = Some(Fitness::default());
         }
         self.lease.campaign.answered(now, answer.map_err(ArbiterError::Unreachable));
@@ -487,14 +511,16 @@ impl Service {
         }
     }
 
-    /// Ends the leadership and stops renewing, so that the lease expires even if the demotion fails.
+    /// Ends the leadership and stops renewing, so that the lease expires even if the demotion
+    /// fails.
     fn step_down(&mut self, now: Time, reason: Reason, why: &str) {
         let Role::Leader { token, .. } = self.role else { return };
         self.actions.push_back(Action::Say(format!("leads no more: {why}")));
         let free_at = self.lease.campaign.free_at().unwrap_or(now);
         self.role = Role::Demoting { token, free_at };
         self.demotion.reason = reason;
-        // With replication, a service that has only lost its lease competes again at once: it may have the most data.
+        // With replication, a service that has only lost its lease competes again at once: it may
+        // have the most data.
         self.needs_cooldown = reason != Reason::Lost || self.rules.replication.is_none();
         let is_async = self.rules.replication.as_ref().is_some_and(|rule| rule.sync == 0);
         self.hands_over = is_async && reason == Reason::Resign;
@@ -532,7 +558,8 @@ impl Service {
         }
     }
 
-    /// Requests or renews the lease when that is due. Withdraws the request if the service must not compete.
+    /// Requests or renews the lease when that is due. Withdraws the request if the service must not
+    /// compete.
     fn request_lease(&mut self, now: Time) {
         let has_positions = self.rules.replication.is_some();
         let is_next = self.reports.advice.as_ref().is_some_and(|advice| advice.is_next);
@@ -547,7 +574,8 @@ impl Service {
             && self.is_due(now, at)
         {
             let leads = matches!(self.role, Role::Leader { .. });
-            // A renewal needs no fitness, and a slow `--fitness` must not cost the leader its lease.
+            // A renewal needs no fitness, and a slow `--fitness` must not cost the leader its
+            // lease.
             let fitness = if leads || has_positions {
                 Some(Fitness::default())
             } else {

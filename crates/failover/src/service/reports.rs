@@ -11,7 +11,8 @@ use crate::action::{Action, Hook, Leader};
 use crate::duty::Duty;
 use crate::retry::Retry;
 
-/// With replication, a failover may depend on a report, so a failed report is retried after `lease / RETRY_DIVISOR`.
+/// With replication, a failover may depend on a report, so a failed report is retried after
+/// `lease / RETRY_DIVISOR`.
 const RETRY_DIVISOR: u32 = 20;
 
 /// Without replication, a failed report is retried after this time.
@@ -87,7 +88,8 @@ impl Service {
         report
     }
 
-    /// The round of the current vacancy, if the service should stop replicating and report its position for it.
+    /// The round of the current vacancy, if the service should stop replicating and report its
+    /// position for it.
     pub(super) fn vacancy(&self) -> Option<u64> {
         let Outlook::Vacant(round) = self.reports.advice.as_ref()?.outlook else { return None };
         let is_ready = self.duty == Duty::Active && self.demotion.is_done;
@@ -105,8 +107,8 @@ impl Service {
             Err(problem) => {
                 self.reports.due_at =
                     now + if has_positions { self.rules.lease / RETRY_DIVISOR } else { SLOW_RETRY };
-                // Without replication, elections need no reports, and agents and voters of the first release reject
-                // them.
+                // Without replication, elections need no reports, and agents and voters of the
+                // first release reject them.
                 if has_positions {
                     self.log_problem(
                         now,
@@ -159,11 +161,12 @@ impl Service {
         }
     }
 
-    /// Releases a lease that a demoted service holds during a pause. It cannot expire then, so the voters' log would
-    /// name this service as the leader for the whole pause.
+    /// Releases a lease that a demoted service holds during a pause. It cannot expire then, so the
+    /// voters' log would name this service as the leader for the whole pause.
     fn release_unused_seat(&mut self, now: Time, advice: &Advice) {
         let Outlook::Own(token) = advice.outlook else { return };
-        // Another process of this member may hold the seat. `is_next` means that it was granted to this term.
+        // Another process of this member may hold the seat. `is_next` means that it was granted to
+        // this term.
         let is_own = self.lease.ended_token == Some(token) || advice.is_next;
         let is_unused = self.duty == Duty::Paused(None) && self.demotion.is_done;
         if is_own && is_unused && self.lease.release_deadline.is_none() {

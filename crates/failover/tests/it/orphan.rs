@@ -11,7 +11,8 @@ fn written(at_ms: u64, is_promoted: bool) -> Option<Written> {
     Some(Written { at, record: Record { term: 1, token: Token(1), until, free_at, is_promoted } })
 }
 
-/// The first two times at which the watchdog is overdue, with a lease of 3 s and a command timeout of 10 s.
+/// The first two times at which the watchdog is overdue, with a lease of 3 s and a command timeout
+/// of 10 s.
 fn overdue_ms(step_ms: usize, record: impl Fn(u64) -> Option<Written>) -> Vec<u64> {
     let mut watch = OrphanWatch::new(Duration::from_secs(3), Duration::from_secs(10));
     let looks = (0..60_000).step_by(step_ms);

@@ -1,5 +1,5 @@
-//! Three hosts with faults of every kind, in virtual time. The rules are the real ones: services, watches and the desk
-//! of a voter. Processes, commands and agents are modelled.
+//! Three hosts with faults of every kind, in virtual time. The rules are the real ones: services,
+//! watches and the desk of a voter. Processes, commands and agents are modelled.
 
 use std::time::Duration;
 

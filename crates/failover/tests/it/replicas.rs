@@ -1,5 +1,5 @@
-//! A database with synchronous replication, in virtual time. Hosts restart, stand still and lose the arbiter, and an
-//! operator pauses the group. The services and the clerk are the real ones.
+//! A database with synchronous replication, in virtual time. Hosts restart, stand still and lose
+//! the arbiter, and an operator pauses the group. The services and the clerk are the real ones.
 
 use headcount_failover::{Action, Duty, Hook, Rules, Service};
 use headcount_lead::ledger::{Account, Advice, Clerk, Order, Report, Rule, Step};
@@ -444,7 +444,8 @@ fn a_leader_that_restarts_as_a_replica_during_a_pause_is_not_reported_as_leader(
     assert!(world.named().is_empty(), "its last report still counts");
 }
 
-/// The primary of an asynchronous group resigns while the first `behind` replicas lag. Returns the next primary.
+/// The primary of an asynchronous group resigns while the first `behind` replicas lag. Returns the
+/// next primary.
 fn switch_over(seed: u64, behind: usize) -> usize {
     let mut world = World::with_sync(seed, 0);
     world.hosts[..behind].iter_mut().for_each(|host| host.slow_until = Time::MAX);
@@ -454,7 +455,8 @@ fn switch_over(seed: u64, behind: usize) -> usize {
         world.run(5);
     }
     let rows = world.hosts[2].rows.clone();
-    // Without gossip, replicas learn of the vacancy with their next report. The old leader rests for two leases.
+    // Without gossip, replicas learn of the vacancy with their next report. The old leader rests
+    // for two leases.
     world.run(if behind < 2 { 1500 } else { 2500 });
     let [next] = world.primaries()[..] else { panic!("seed {seed}: nobody leads") };
     assert!(world.hosts[next].rows.starts_with(&rows), "seed {seed}: rows are lost");

@@ -8,8 +8,8 @@ use super::MonitorError;
 use crate::phi::{Phi, PhiSettings, deviations};
 use crate::two_window::{TwoWindow, TwoWindowSettings};
 
-/// How a [`HeartbeatMonitor`](super::HeartbeatMonitor) judges silence. `docs/measurements/heartbeats.md` has
-/// measured detection times and error rates by threshold.
+/// How a [`HeartbeatMonitor`](super::HeartbeatMonitor) judges silence.
+/// `docs/measurements/heartbeats.md` has measured detection times and error rates by threshold.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum HeartbeatPolicy {
     /// Fixed timeouts. For senders with a known interval on a known network.

@@ -13,7 +13,8 @@ use crate::desk::{Decision, Desk, Seat};
 /// Candidates report this often while the next leader is chosen.
 const ELECTION_REPORT_INTERVAL: Duration = Duration::from_millis(10);
 
-/// During a vacancy, a candidate that was not chosen claims or reports again after `lease / RETRY_DIVISOR`.
+/// During a vacancy, a candidate that was not chosen claims or reports again after
+/// `lease / RETRY_DIVISOR`.
 const RETRY_DIVISOR: u32 = 10;
 
 /// The maximum total size of a group's keys and values. Each change writes them all to the log.
@@ -30,13 +31,15 @@ pub enum Step<T> {
     Answer(T),
     /// Refuse it, for this reason.
     Refuse(String),
-    /// Write this account to the log, on the condition of [`Account::admits`]. Then decide the request again.
+    /// Write this account to the log, on the condition of [`Account::admits`]. Then decide the
+    /// request again.
     Write(Account),
     /// As [`Step::Write`], but write a grant of the claimed lease together with this ledger.
     Grant(Ledger),
 }
 
-/// A [`Desk`] that also enforces each group's [`Ledger`]. It has the same requirements on its caller.
+/// A [`Desk`] that also enforces each group's [`Ledger`]. It has the same requirements on its
+/// caller.
 #[derive(Clone, Debug)]
 pub struct Clerk {
     desk: Desk,
@@ -128,7 +131,8 @@ impl Clerk {
         match &mut next.seat {
             Some(seat) if seat.holder.name == report.member => {
                 if ledger.pause == Pause::Ending && report.pause_id == ledger.pause_id {
-                    // The holder uses its own lease duration, which may have changed during the pause.
+                    // The holder uses its own lease duration, which may have changed during the
+                    // pause.
                     seat.lease = seat.lease.max(report.lease);
                     self.desk.renew(now, group, seat);
                     ledger.pause = Pause::Off;
@@ -153,7 +157,8 @@ impl Clerk {
         }
     }
 
-    /// Removes an expired lease. Hosts stop replicating only once the log shows that the last leader cannot renew.
+    /// Removes an expired lease. Hosts stop replicating only once the log shows that the last
+    /// leader cannot renew.
     fn vacate_if_expired(&mut self, now: Time, group: &str, account: &mut Account) {
         let may_end = account.ledger.pause == Pause::Off;
         let is_expired = |seat: &mut Seat| may_end && self.desk.free_in(now, group, seat).is_zero();
@@ -225,8 +230,8 @@ impl Clerk {
         if next == *account { Step::Answer(self.status(now, group, account)) } else { write(next) }
     }
 
-    /// As [`Clerk::order`], for an order with a random `id`. A duplicate of one of the group's last 32 orders changes
-    /// nothing, so that a repeated or delayed request cannot undo a later order.
+    /// As [`Clerk::order`], for an order with a random `id`. A duplicate of one of the group's last
+    /// 32 orders changes nothing, so that a repeated or delayed request cannot undo a later order.
     pub fn order_once(
         &mut self,
         now: Time,
@@ -357,7 +362,8 @@ fn record_leader(ledger: &mut Ledger, report: &Report) {
     }
 }
 
-/// The timeline on which a candidate would lead. The first leader of a group keeps its current timeline.
+/// The timeline on which a candidate would lead. The first leader of a group keeps its current
+/// timeline.
 fn timeline(ledger: &Ledger, report: &Report) -> u64 {
     let own = report.position.unwrap_or_default().timeline;
     if ledger.is_new() { own } else { own.max(ledger.timeline).saturating_add(1) }

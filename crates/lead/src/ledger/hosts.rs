@@ -15,13 +15,15 @@ pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A report is stale after this time.
 const REPORT_TTL: Duration = Duration::from_secs(3);
 
-/// A waiting candidate is remembered for this many leases. It claims at least once every two leases.
+/// A waiting candidate is remembered for this many leases. It claims at least once every two
+/// leases.
 const WAITING_LEASES: u32 = 3;
 
 /// A member that an operator has chosen is preferred for this time.
 const PREFERENCE_TTL: Duration = Duration::from_secs(10);
 
-/// An election waits up to `lease / GRACE_DIVISOR` for a host that it does not need, but that may be a better leader.
+/// An election waits up to `lease / GRACE_DIVISOR` for a host that it does not need, but that may
+/// be a better leader.
 const GRACE_DIVISOR: u32 = 2;
 
 /// The maximum number of remembered leader offsets. At this limit, every second offset is dropped.
@@ -35,16 +37,18 @@ struct Heard {
     measured: Option<(Time, Position)>,
 }
 
-/// The candidates of one group. This is only in the Raft leader's memory: a new Raft leader rebuilds it from requests.
+/// The candidates of one group. This is only in the Raft leader's memory: a new Raft leader
+/// rebuilds it from requests.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hosts {
     heard: BTreeMap<String, Heard>,
-    /// The members whose last claim found the seat taken, and until when they count as candidates. Only `headcount
-    /// lead` sends reports, so other candidates are known from this alone.
+    /// The members whose last claim found the seat taken, and until when they count as candidates.
+    /// Only `headcount lead` sends reports, so other candidates are known from this alone.
     waiting: BTreeMap<String, Time>,
     /// When the leader was first seen at each offset, in ascending order. Used to compute lag.
     leader_offsets: Vec<(Time, u64)>,
-    /// The last round in which a host was sealed, and when the first host of that round reported it.
+    /// The last round in which a host was sealed, and when the first host of that round reported
+    /// it.
     first_sealed: Option<(u64, Time)>,
     /// The member that an operator has chosen, and when that preference expires.
     preferred: Option<(String, Time)>,
@@ -54,7 +58,8 @@ impl Hosts {
     pub(super) fn record_report(&mut self, now: Time, report: &Report, account: &Account) {
         let Account { seat, ledger } = account;
         let is_named = |name| ledger.rule.as_ref().is_some_and(|rule| rule.hosts.contains(&name));
-        // During a pause, the holder's last report stays true after its `headcount lead` has stopped.
+        // During a pause, the holder's last report stays true after its `headcount lead` has
+        // stopped.
         let holder = seat.as_ref().filter(|_| ledger.pause != Pause::Off).map(|it| &it.holder.name);
         self.heard.retain(|name, heard| {
             now.since(heard.at) < REPORT_TTL || is_named(name.clone()) || holder == Some(name)
@@ -107,7 +112,8 @@ impl Hosts {
         self.first_sealed.filter(|(round, _)| *round == ledger.round).map(|(_, at)| at)
     }
 
-    /// Prefers `member` in the next election. `noticed` is the time by which the leader will know that it must resign.
+    /// Prefers `member` in the next election. `noticed` is the time by which the leader will know
+    /// that it must resign.
     pub(super) fn prefer(&mut self, noticed: Time, member: &str) {
         self.preferred = Some((member.to_owned(), noticed + PREFERENCE_TTL));
     }
@@ -170,7 +176,8 @@ impl Hosts {
             return Err(Obstacle::TooFew(needed - sealed.len()));
         }
 
-        // A planned switchover loses nothing. If the old leader stops reporting, it is an ordinary failover.
+        // A planned switchover loses nothing. If the old leader stops reporting, it is an ordinary
+        // failover.
         let is_last_leader = |it: &&Report| ledger.last_leader.as_ref() == Some(&it.member);
         let resigned = self.fresh_reports(now).find(is_last_leader);
         let resigned = resigned.filter(|it| it.hands_over && !ledger.accepts_loss);
@@ -223,8 +230,9 @@ impl Hosts {
         self.heard.iter().map(member).collect()
     }
 
-    /// Compares a host's offset with the leader's offset at the time `measured`. A stale measurement is compared with
-    /// the leader's latest offset, so the lag of a silent host keeps growing.
+    /// Compares a host's offset with the leader's offset at the time `measured`. A stale
+    /// measurement is compared with the leader's latest offset, so the lag of a silent host keeps
+    /// growing.
     fn lag(&self, now: Time, measured: Time, offset: u64) -> Option<Lag> {
         self.leader_offsets.first()?;
         let at = if now.since(measured) < REPORT_TTL { measured } else { now };

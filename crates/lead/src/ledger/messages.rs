@@ -28,7 +28,8 @@ impl Position {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Rule {
-    /// The members with a copy of the data, the leader included. Sorted. Only these count in an election, or can lead.
+    /// The members with a copy of the data, the leader included. Sorted. Only these count in an
+    /// election, or can lead.
     pub hosts: Vec<String>,
     /// The leader acknowledges a write once this many other hosts have it.
     pub sync: usize,
@@ -62,15 +63,18 @@ pub struct Report {
     pub stands: bool,
     /// Its service is promoted, with this token.
     pub leads: Option<Token>,
-    /// Its service is already a primary without a lease, so it may become the first leader of a new group.
+    /// Its service is already a primary without a lease, so it may become the first leader of a new
+    /// group.
     pub is_founder: bool,
     /// Its replication position.
     pub position: Option<Position>,
     /// The time since `position` was measured.
     pub age: Duration,
-    /// The round of [`Outlook::Vacant`] for which it stopped replicating before it measured `position`.
+    /// The round of [`Outlook::Vacant`] for which it stopped replicating before it measured
+    /// `position`.
     pub sealed: Option<u64>,
-    /// It has resigned as the leader of an asynchronous group. The next leader must have reached its position.
+    /// It has resigned as the leader of an asynchronous group. The next leader must have reached
+    /// its position.
     pub hands_over: bool,
     /// It manages its service: it is neither paused nor waiting for the group's first leader.
     pub is_active: bool,
@@ -86,13 +90,16 @@ pub struct Report {
 pub struct Advice {
     /// The state of the lease.
     pub outlook: Outlook,
-    /// The candidate should claim the lease: it was chosen by position, or the lease is already granted to its term.
+    /// The candidate should claim the lease: it was chosen by position, or the lease is already
+    /// granted to its term.
     pub is_next: bool,
     /// The timeline on which the candidate would lead.
     pub timeline: u64,
-    /// The candidate must not change its service. If it holds the lease, it keeps the lease without renewals.
+    /// The candidate must not change its service. If it holds the lease, it keeps the lease without
+    /// renewals.
     pub is_paused: bool,
-    /// The pause is ending, and this candidate holds the lease. The lease restarts after this advice.
+    /// The pause is ending, and this candidate holds the lease. The lease restarts after this
+    /// advice.
     pub resumes: bool,
     /// The value to confirm in [`Report::pause_id`].
     pub pause_id: u64,
@@ -135,9 +142,11 @@ pub enum Order {
     ForceResume,
     /// Drops the seat, the values and the rule of a paused group without candidates.
     Forget,
-    /// Prefers this member as the next leader, if the election takes place within one lease plus ten seconds.
+    /// Prefers this member as the next leader, if the election takes place within one lease plus
+    /// ten seconds.
     Prefer(String),
-    /// Fills the vacancy with the most up-to-date eligible host, even if that loses writes that the [`Rule`] protects.
+    /// Fills the vacancy with the most up-to-date eligible host, even if that loses writes that the
+    /// [`Rule`] protects.
     AcceptLoss,
 }
 
@@ -148,7 +157,8 @@ pub enum Order {
 pub struct Status {
     /// The version of the ledger, which increases with each change.
     pub version: u64,
-    /// The holder of the seat. `None` during a pause if the holder reports that its service is not promoted.
+    /// The holder of the seat. `None` during a pause if the holder reports that its service is not
+    /// promoted.
     pub leader: Option<String>,
     /// The group's keys and values.
     pub values: BTreeMap<String, String>,

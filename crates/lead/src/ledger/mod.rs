@@ -1,18 +1,22 @@
-//! What an arbiter keeps for a group besides its lease: values, maintenance mode (*pause*) and replication positions.
+//! What an arbiter keeps for a group besides its lease: values, maintenance mode (*pause*) and
+//! replication positions.
 //!
-//! Candidates send a [`Report`] periodically, and act on the [`Advice`]. Operators and scripts send an [`Order`]. The
-//! [`Clerk`] decides reports, orders and claims, without I/O.
+//! Candidates send a [`Report`] periodically, and act on the [`Advice`]. Operators and scripts send
+//! an [`Order`]. The [`Clerk`] decides reports, orders and claims, without I/O.
 //!
 //! # Why no acknowledged write is lost
 //!
-//! Every acknowledged write is on the leader and on [`Rule::sync`] other hosts. So among any n - sync of the n hosts,
-//! at least one has the write.
+//! Every acknowledged write is on the leader and on [`Rule::sync`] other hosts. So among any n -
+//! sync of the n hosts, at least one has the write.
 //!
-//! 1. The log records that the seat is vacant. From then on, the last leader cannot renew its lease.
-//! 2. A host learns of the vacancy, stops replicating, and only then reports its position: the host is *sealed*.
-//! 3. The next leader is at least as up to date as n - sync sealed hosts. The remaining hosts are too few to
-//!    acknowledge another write.
-//! 4. The new leader starts an unused timeline, so that its writes rank above all that an earlier leader left behind.
+//! 1. The log records that the seat is vacant. From then on, the last leader cannot renew its
+//!    lease.
+//! 2. A host learns of the vacancy, stops replicating, and only then reports its position: the host
+//!    is *sealed*.
+//! 3. The next leader is at least as up to date as n - sync sealed hosts. The remaining hosts are
+//!    too few to acknowledge another write.
+//! 4. The new leader starts an unused timeline, so that its writes rank above all that an earlier
+//!    leader left behind.
 //!
 //! This is the election restriction of Raft (section 5.4.1), with timelines for terms.
 
@@ -29,9 +33,11 @@ use crate::desk::Seat;
 pub use clerk::{Clerk, Step};
 pub use messages::{Advice, Lag, Member, Obstacle, Order, Outlook, Position, Report, Rule, Status};
 
-/// An arbiter that keeps a [`Ledger`] for each group. All requests may be repeated, and may take effect late.
+/// An arbiter that keeps a [`Ledger`] for each group. All requests may be repeated, and may take
+/// effect late.
 pub trait Keeper: Send + Sync + 'static {
-    /// Reports a candidate's state, and returns what the candidate should do. Send one report at a time.
+    /// Reports a candidate's state, and returns what the candidate should do. Send one report at a
+    /// time.
     fn report(
         &self,
         group: &str,
@@ -50,13 +56,15 @@ pub trait Keeper: Send + Sync + 'static {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// Increases with each change. At 0 the ledger is not stored, so the first release can read the group's entries.
+    /// Increases with each change. At 0 the ledger is not stored, so the first release can read the
+    /// group's entries.
     version: u64,
     values: BTreeMap<String, String>,
     pause: Pause,
     /// Grows with each order that begins or ends a pause.
     pause_id: u64,
-    /// The replication settings of the current or last leader, which determine the hosts that have its writes.
+    /// The replication settings of the current or last leader, which determine the hosts that have
+    /// its writes.
     rule: Option<Rule>,
     last_leader: Option<String>,
     /// Increases with each grant, and so identifies the vacancy that follows the grant.
@@ -65,10 +73,11 @@ pub struct Ledger {
     timeline: u64,
     /// The leader's last recorded position, for [`Rule::max_lag`].
     mark: Position,
-    /// Only the first leader has ever reported a position. An election then needs no quorum of hosts, because the other
-    /// hosts cannot copy the data until that host leads.
+    /// Only the first leader has ever reported a position. An election then needs no quorum of
+    /// hosts, because the other hosts cannot copy the data until that host leads.
     is_only_copy: bool,
-    /// The first lease is granted, but its holder has not confirmed it. If the lease expires, the group is still new.
+    /// The first lease is granted, but its holder has not confirmed it. If the lease expires, the
+    /// group is still new.
     is_founding: bool,
     /// Set by [`Order::AcceptLoss`], and cleared by the next grant.
     accepts_loss: bool,
@@ -83,7 +92,8 @@ impl Ledger {
         self.version > 0
     }
 
-    /// Whether the group still waits for its first leader. Until then, no hook changes the group's services.
+    /// Whether the group still waits for its first leader. Until then, no hook changes the group's
+    /// services.
     fn is_new(&self) -> bool {
         self.rule.is_some()
             && (self.last_leader.is_none() || self.is_founding)
@@ -96,7 +106,8 @@ enum Pause {
     #[default]
     Off,
     On,
-    /// The holder may still be leading without renewals, so its lease cannot expire until it confirms the resume.
+    /// The holder may still be leading without renewals, so its lease cannot expire until it
+    /// confirms the resume.
     Ending,
 }
 
@@ -121,8 +132,8 @@ impl Account {
         self.seat.as_ref().map(|seat| seat.token)
     }
 
-    /// The compare-and-swap condition of a [`Step`]: the seat still has `token`, and `next` is the next version of the
-    /// ledger, or neither ledger is stored.
+    /// The compare-and-swap condition of a [`Step`]: the seat still has `token`, and `next` is the
+    /// next version of the ledger, or neither ledger is stored.
     pub fn admits(&self, token: Option<Token>, next: &Ledger) -> bool {
         let is_next = next.version.checked_sub(1) == Some(self.ledger.version);
         self.token() == token && (is_next || !next.is_kept() && !self.ledger.is_kept())

@@ -3,8 +3,8 @@
 //! ```text
 //! cargo bench -p headcount --bench changes -- [MEMBERS]... [READER]...
 //! ```
-//! The node and one reader share a thread. Prints the CPU time of that thread per change, and the delay from the
-//! sending of a change until the reader has it. Needs Linux.
+//! The node and one reader share a thread. Prints the CPU time of that thread per change, and the
+//! delay from the sending of a change until the reader has it. Needs Linux.
 
 #![allow(clippy::print_stdout, reason = "a program for the terminal")]
 
@@ -171,7 +171,8 @@ impl Run {
         delays
     }
 
-    /// Adds the delays of all changes up to the member's latest one. Returns whether there were any.
+    /// Adds the delays of all changes up to the member's latest one. Returns whether there were
+    /// any.
     fn record(&self, member: &Member, delays: &mut Vec<Duration>) -> bool {
         let latest = member.tags().get(TAG).and_then(|tag| tag.parse::<usize>().ok());
         let known = (latest.unwrap_or(0) + 1).saturating_sub(self.first);

@@ -1,4 +1,5 @@
-//! All members but the measured node, on one UDP socket. They answer its pings, and send it their changes.
+//! All members but the measured node, on one UDP socket. They answer its pings, and send it their
+//! changes.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};

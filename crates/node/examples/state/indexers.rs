@@ -1,6 +1,6 @@
-//! The members of a search cluster: which services each runs and whether it is ready, and how far each indexer is. With
-//! other libraries this needs a gossiped map for everything. Here, what describes a member is a tag, and what changes
-//! often is a key.
+//! The members of a search cluster: which services each runs and whether it is ready, and how far
+//! each indexer is. With other libraries this needs a gossiped map for everything. Here, what
+//! describes a member is a tag, and what changes often is a key.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ pub(crate) fn addresses(node: &Node, service: &str) -> Vec<String> {
     ready.filter_map(|member| member.tags().get("grpc").cloned()).collect()
 }
 
-/// Tells how far this indexer is in a shard. The position is dropped if the indexer does not renew it.
+/// Tells how far this indexer is in a shard. The position is dropped if the indexer does not renew
+/// it.
 pub(crate) fn set_position(node: &Node, shard: &str, position: u64) -> Result<(), Error> {
     let key = format!("position/{shard}");
     let value = position.to_string();

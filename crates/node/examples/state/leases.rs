@@ -1,10 +1,11 @@
 //! Shards that never have two owners, however the network is cut.
 //!
-//! Hashing says which member should ask for a shard. It owns the shard only while a majority of fixed voters lease it
-//! to its process. Any two majorities share a voter, and a voter leases a shard to one process at a time.
+//! Hashing says which member should ask for a shard. It owns the shard only while a majority of
+//! fixed voters lease it to its process. Any two majorities share a voter, and a voter leases a
+//! shard to one process at a time.
 //!
-//! A process may pause right after [`Leases::owned`]. Storage that must refuse its late writes needs the fencing tokens
-//! of `headcount-lead`.
+//! A process may pause right after [`Leases::owned`]. Storage that must refuse its late writes
+//! needs the fencing tokens of `headcount-lead`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -44,7 +45,8 @@ impl Leases {
         let (ends, leases) = watch::channel(BTreeMap::new());
         tokio::spawn(async move {
             while node.condition().running {
-                // Counted from before the request, so the lease ends here before it does at any voter.
+                // Counted from before the request, so the lease ends here before it does at any
+                // voter.
                 let end = Instant::now() + TRUSTED;
                 let won = ask(&node, voters).await.unwrap_or_default();
                 ends.send_modify(|ends| ends.extend(won.into_iter().map(|shard| (shard, end))));

@@ -1,5 +1,5 @@
-//! What services do with the keys of members. Each file is an example of its own, with a test that runs it in a cluster
-//! in virtual time: `cargo test -p headcount --example state`.
+//! What services do with the keys of members. Each file is an example of its own, with a test that
+//! runs it in a cluster in virtual time: `cargo test -p headcount --example state`.
 
 #![expect(clippy::print_stdout, reason = "it shows the outcome")]
 

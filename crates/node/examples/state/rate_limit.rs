@@ -1,4 +1,5 @@
-//! A rate limiter for a whole cluster. Each member tells how many requests it let pass, and adds up what all say.
+//! A rate limiter for a whole cluster. Each member tells how many requests it let pass, and adds up
+//! what all say.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ pub(crate) const LIMIT: u64 = 100;
 /// The time after which the requests of a client no longer count.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// Whether a request of this client may pass. Members learn from each other within a fraction of a second, so a burst at
-/// several members may exceed the limit a little.
+/// Whether a request of this client may pass. Members learn from each other within a fraction of a
+/// second, so a burst at several members may exceed the limit a little.
 pub(crate) fn allow(node: &Node, client: &str) -> Result<bool, Error> {
     let store = node.store();
     let key = format!("requests/{client}");

@@ -1,7 +1,7 @@
 //! A shard map. It tells clients where to go. When a member joins or dies, shards move.
 //!
-//! Keys are not locks: while views differ, as during and after a partition, two members serve the same shard. That
-//! suits a cache. `leases.rs` has shards that never have two owners.
+//! Keys are not locks: while views differ, as during and after a partition, two members serve the
+//! same shard. That suits a cache. `leases.rs` has shards that never have two owners.
 
 use headcount::store::Batch;
 use headcount::testing::Cluster;
@@ -42,8 +42,8 @@ pub(crate) async fn serve(node: Node) {
     }
 }
 
-/// Rendezvous hashing: of all serving members with the tag, the one with the largest hash gets the shard. Only the shards
-/// of a member that died move.
+/// Rendezvous hashing: of all serving members with the tag, the one with the largest hash gets the
+/// shard. Only the shards of a member that died move.
 pub(crate) fn belongs_to(name: &str, shard: usize, members: &Members) -> bool {
     let holders = members.serving().filter(|member| member.tags().contains_key(TAG));
     let names = holders.map(|member| member.name().as_str());

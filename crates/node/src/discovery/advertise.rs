@@ -17,7 +17,8 @@ use crate::text::{self, Address, Advertised, Network};
 /// Log filters name this released target, which differs from the module path.
 const LOG_TARGET: &str = "headcount::advertise";
 
-/// The start waits this long for the names of seeds. If the choice without them is wrong, the node moves later.
+/// The start waits this long for the names of seeds. If the choice without them is wrong, the node
+/// moves later.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// At most this many seeds are examined for the local address that reaches them.
@@ -72,7 +73,8 @@ pub(crate) async fn choose(
     Ok((address, origin))
 }
 
-/// The problem of a node that listens to other hosts, and tells them an address that they cannot reach.
+/// The problem of a node that listens to other hosts, and tells them an address that they cannot
+/// reach.
 pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem> {
     if matches!(address.ip(), IpAddr::V6(ip) if ip.is_unicast_link_local()) {
         let message = format!(
@@ -107,7 +109,8 @@ async fn configured(host: &str, bound: SocketAddr) -> Result<Chosen, String> {
     Ok((address, Origin::Name(name), reason))
 }
 
-/// The address of a host name or an IP address, with the bound port. The error says what is wrong, and what to write.
+/// The address of a host name or an IP address, with the bound port. The error says what is wrong,
+/// and what to write.
 pub(crate) async fn of_host(
     host: &str,
     bound: SocketAddr,

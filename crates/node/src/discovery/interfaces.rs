@@ -1,8 +1,8 @@
 //! Finds the addresses that this host has in a subnet or on an interface.
 //!
-//! Among several matches, the node prefers an interface other than `lo`, then an interface that is up, then IPv4, then
-//! (on Linux) an address that is neither temporary nor deprecated, and then the oldest address. If that address leaves the
-//! host, the node moves only to another match.
+//! Among several matches, the node prefers an interface other than `lo`, then an interface that is
+//! up, then IPv4, then (on Linux) an address that is neither temporary nor deprecated, and then the
+//! oldest address. If that address leaves the host, the node moves only to another match.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -51,7 +51,8 @@ pub(crate) fn addresses_in(network: &Network) -> io::Result<Vec<HostAddress>> {
     });
     let mut all: Vec<HostAddress> = all.collect();
     if cfg!(target_os = "linux") {
-        // Linux lists the oldest IPv4 address of an interface first, but the oldest IPv6 address last.
+        // Linux lists the oldest IPv4 address of an interface first, but the oldest IPv6 address
+        // last.
         all.chunk_by_mut(|a, b| a.interface == b.interface && a.ip.is_ipv6() && b.ip.is_ipv6())
             .for_each(<[HostAddress]>::reverse);
     }
@@ -61,7 +62,8 @@ pub(crate) fn addresses_in(network: &Network) -> io::Result<Vec<HostAddress>> {
     Ok(found)
 }
 
-/// Whether this host has addresses beyond loopback and link-local, and all are IPv4. A host without any may get IPv6 next.
+/// Whether this host has addresses beyond loopback and link-local, and all are IPv4. A host without
+/// any may get IPv6 next.
 pub(crate) fn is_ipv4_only() -> bool {
     let all = if_addrs::get_if_addrs().unwrap_or_default();
     let routable = || all.iter().map(|interface| interface.ip()).filter(|ip| is_routable(*ip));
@@ -87,7 +89,8 @@ fn select(network: &Network, mut addresses: Vec<HostAddress>) -> Vec<HostAddress
             interface.split(':').next() == Some(name) && (is_routable(*ip) || ip.is_loopback())
         }
     });
-    // The sort is stable, so the host's own address stays before the floating addresses that were added later.
+    // The sort is stable, so the host's own address stays before the floating addresses that were
+    // added later.
     sort_by_key(&mut addresses, |it| {
         (it.is_on_loopback(), !it.is_up, it.ip.is_loopback(), it.ip.is_ipv6(), it.is_unstable)
     });
@@ -115,14 +118,16 @@ pub(crate) fn is_missing(address: SocketAddr) -> bool {
     }
 }
 
-/// Whether the host says that it has this address. After an error, an address may be neither present nor missing.
+/// Whether the host says that it has this address. After an error, an address may be neither
+/// present nor missing.
 pub(crate) fn is_present(address: SocketAddr) -> bool {
     is_own_source(address).unwrap_or(false)
 }
 
 fn is_own_source(address: SocketAddr) -> io::Result<bool> {
-    // A host may allow binding to any address (`ip_nonlocal_bind`). With IPv4, it still finds no route from a foreign
-    // one. With IPv6, it chooses the destination as the source only if it has that address (RFC 6724, section 5, rule 1).
+    // A host may allow binding to any address (`ip_nonlocal_bind`). With IPv4, it still finds no
+    // route from a foreign one. With IPv6, it chooses the destination as the source only if it has
+    // that address (RFC 6724, section 5, rule 1).
     let ip = address.ip();
     let from = if ip.to_canonical().is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { ip };
     let socket = UdpSocket::bind((from, 0))?;

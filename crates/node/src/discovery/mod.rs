@@ -23,7 +23,8 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// A source of seed addresses, such as a cloud provider's API. Add a source with
 /// [`Builder::discover`](crate::Builder::discover).
 ///
-/// The source is used only to find members. A member stays in the cluster even if the source no longer lists it.
+/// The source is used only to find members. A member stays in the cluster even if the source no
+/// longer lists it.
 ///
 /// ```
 /// use headcount::discovery::Discovery;
@@ -40,19 +41,20 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// # let _ = headcount::Node::builder("orders").discover(Environment);
 /// ```
 pub trait Discovery: fmt::Debug + Send + Sync + 'static {
-    /// Returns the current seeds as `host` or `host:port`. The node resolves the host names. It keeps its previous seeds
-    /// if the call fails, returns an empty list or times out. After a timeout, it drops the future.
+    /// Returns the current seeds as `host` or `host:port`. The node resolves the host names. It
+    /// keeps its previous seeds if the call fails, returns an empty list or times out. After a
+    /// timeout, it drops the future.
     fn find(&self) -> impl Future<Output = io::Result<Vec<String>>> + Send;
 
-    /// Chooses when the node calls [`Discovery::find`]. By default, it calls at startup and then every few seconds, with
-    /// a timeout of 5 s. The node reads the schedule once.
+    /// Chooses when the node calls [`Discovery::find`]. By default, it calls at startup and then
+    /// every few seconds, with a timeout of 5 s. The node reads the schedule once.
     fn schedule(&self) -> Schedule {
         Schedule::default()
     }
 }
 
-/// A file that lists seed addresses, separated by line breaks, commas or spaces. `#` begins a comment. The default port
-/// is 7946. The file may change while the node runs.
+/// A file that lists seed addresses, separated by line breaks, commas or spaces. `#` begins a
+/// comment. The default port is 7946. The file may change while the node runs.
 #[derive(Clone, Debug)]
 pub struct SeedFile(pub PathBuf);
 
@@ -73,7 +75,8 @@ impl Discovery for SeedFile {
 /// # Errors
 /// Says what is wrong, and what to write.
 pub(crate) fn with_port(seed: &str) -> Result<String, String> {
-    // A program or a ticket with any text before a port still starts, and reports that seed as a problem.
+    // A program or a ticket with any text before a port still starts, and reports that seed as a
+    // problem.
     let has_port =
         matches!(seed.rsplit_once(':').map(|(_, port)| port.parse::<u16>()), Some(Ok(1..)));
     text::host_port(seed).or_else(|problem| has_port.then(|| seed.to_owned()).ok_or(problem))

@@ -5,10 +5,11 @@ use std::time::Duration;
 /// Shorter intervals would keep a thread busy.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// When a node calls [`Discovery::find`](super::Discovery::find), and how long it waits for the answer.
+/// When a node calls [`Discovery::find`](super::Discovery::find), and how long it waits for the
+/// answer.
 ///
-/// By default, the node calls at startup and then at its reconnect interval, every few seconds. Each call may take 5 s,
-/// and [`Builder::start`](crate::Builder::start) waits for the first.
+/// By default, the node calls at startup and then at its reconnect interval, every few seconds.
+/// Each call may take 5 s, and [`Builder::start`](crate::Builder::start) waits for the first.
 ///
 /// ```
 /// use std::time::Duration;
@@ -29,20 +30,20 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Pauses for `interval` after each call. Each pause is up to a quarter shorter at random, so that nodes that start
-    /// together do not keep calling together.
+    /// Pauses for `interval` after each call. Each pause is up to a quarter shorter at random, so
+    /// that nodes that start together do not keep calling together.
     pub fn every(interval: Duration) -> Schedule {
         Schedule { interval: Some(interval.max(INTERVAL_MIN)), ..Schedule::default() }
     }
 
-    /// Doubles the pause after each call, up to `interval_max`. The pause returns to the first interval when the seeds
-    /// change, and whenever the node has no peer.
+    /// Doubles the pause after each call, up to `interval_max`. The pause returns to the first
+    /// interval when the seeds change, and whenever the node has no peer.
     pub fn with_backoff(self, interval_max: Duration) -> Schedule {
         Schedule { interval_max, ..self }
     }
 
-    /// Lets each call take up to `timeout`. The node starts without waiting for the first call, so it chooses its
-    /// advertised address without these seeds.
+    /// Lets each call take up to `timeout`. The node starts without waiting for the first call, so
+    /// it chooses its advertised address without these seeds.
     pub fn in_background(self, timeout: Duration) -> Schedule {
         Schedule { background_timeout: Some(timeout), ..self }
     }

@@ -6,7 +6,8 @@ use headcount_state::Time;
 
 use crate::problem::{Problem, ProblemKind, ProblemReporter};
 
-/// Congestion is a problem once messages have been withheld for this many periods, and ends after as many without.
+/// Congestion is a problem once messages have been withheld for this many periods, and ends after
+/// as many without.
 const LASTING_PERIODS: u32 = 30;
 
 /// Follows the engine's count of withheld messages.

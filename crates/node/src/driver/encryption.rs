@@ -57,7 +57,8 @@ impl Sealing {
         &self.sealer
     }
 
-    /// Seals and sends a datagram. A datagram that cannot be sealed is dropped, and counts as a send error.
+    /// Seals and sends a datagram. A datagram that cannot be sealed is dropped, and counts as a
+    /// send error.
     pub(crate) fn send(
         &mut self,
         endpoint: &mut Endpoint<impl Transport>,
@@ -142,7 +143,8 @@ impl Sealing {
     }
 }
 
-/// `revoked` has no effect on a listed key: ids are short, so a new key may have the id of a revoked one.
+/// `revoked` has no effect on a listed key: ids are short, so a new key may have the id of a
+/// revoked one.
 fn listed_and_revoked(keys: &KeyList) -> Option<Problem> {
     let id = keys.keys.iter().map(Key::id).find(|id| keys.revoked.contains(id))?;
     let message = format!("the key {id} is revoked but still listed, so it still admits members");

@@ -67,7 +67,8 @@ impl<T: Transport> Endpoint<T> {
                 return None;
             }
             if !std::mem::replace(&mut self.has_logged_port_sharing, true) {
-                // Not a `Problem`: the operator cannot change the rules of the host, and normal detection applies.
+                // Not a `Problem`: the operator cannot change the rules of the host, and normal
+                // detection applies.
                 tracing::event!(
                     tracing::Level::WARN,
                     "{error}; a crash takes the full detection time to detect"

@@ -25,11 +25,12 @@ const QUIET: Duration = Duration::from_millis(500);
 /// An event waits at most this long for the end of its burst.
 const LONGEST: Duration = Duration::from_secs(5);
 
-/// Up to this many members of a burst have a line each. More share one line, which names the first of them.
+/// Up to this many members of a burst have a line each. More share one line, which names the first
+/// of them.
 const LINES_MAX: usize = 3;
 
-/// Writes events to the log. If a thousand members join at once, the first has a line at once, and the others
-/// share one when all are there.
+/// Writes events to the log. If a thousand members join at once, the first has a line at once, and
+/// the others share one when all are there.
 #[derive(Debug)]
 pub(crate) struct EventLog {
     /// Events about members are logged at debug level only.
@@ -69,7 +70,8 @@ impl From<Event> for Entry {
     }
 }
 
-/// Logs at a level that is known only when the program runs. A warning names its problem, if it has one: [`problem_kind`].
+/// Logs at a level that is known only when the program runs. A warning names its problem, if it has
+/// one: [`problem_kind`].
 macro_rules! log {
     ($level:expr, $($line:tt)*) => {
         match $level {
@@ -370,7 +372,8 @@ pub(super) mod tests {
     }
 
     pub(crate) fn logged(work: impl FnOnce(&mut EventLog, Instant)) -> Vec<String> {
-        // With only one subscriber, `tracing` disables a log statement that another test's thread reaches first.
+        // With only one subscriber, `tracing` disables a log statement that another test's thread
+        // reaches first.
         let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let lines = Lines::default();
         let writer = lines.clone();

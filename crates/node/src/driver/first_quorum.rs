@@ -1,4 +1,5 @@
-//! Holds back the warning about a minority while a cluster starts: a voter has no vote during its first detection time.
+//! Holds back the warning about a minority while a cluster starts: a voter has no vote during its
+//! first detection time.
 
 use headcount_health::{Basis, QuorumVerdict};
 use headcount_state::Time;

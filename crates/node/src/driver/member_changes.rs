@@ -48,7 +48,8 @@ impl MemberChanges {
         changes
     }
 
-    /// Appends later changes of the same member, so that a line that waits does not end with an outdated state.
+    /// Appends later changes of the same member, so that a line that waits does not end with an
+    /// outdated state.
     pub(super) fn extend(&mut self, later: &MemberChanges) {
         self.phrases.retain(|phrase| !later.phrases.contains(phrase));
         self.phrases.extend_from_slice(&later.phrases);

@@ -13,8 +13,8 @@ const OPENS_MAX: Duration = Duration::from_secs(1);
 /// With a long period, reports are still at most this far apart.
 const CLOSES_MAX: Duration = Duration::from_secs(2);
 
-/// The time for the next report. Any input within the window brings the report with it. The task wakes for the report
-/// alone only when the window closes.
+/// The time for the next report. Any input within the window brings the report with it. The task
+/// wakes for the report alone only when the window closes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReportWindow {
     opens: Instant,
@@ -24,8 +24,9 @@ pub(super) struct ReportWindow {
 impl ReportWindow {
     /// The window that follows a report.
     ///
-    /// A node with peers is pinged once a period, so its window lies around that ping. Other nodes report up to twice a
-    /// period: the checks drive a join and the end of a doubt, and reports carry the lease of a quorum.
+    /// A node with peers is pinged once a period, so its window lies around that ping. Other nodes
+    /// report up to twice a period: the checks drive a join and the end of a doubt, and reports
+    /// carry the lease of a quorum.
     pub(super) fn after(report: Instant, config: &Config, has_peers: bool) -> ReportWindow {
         let period = config.period;
         let (opens, closes) = if has_peers && config.electorate == Electorate::Learned {

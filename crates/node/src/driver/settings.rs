@@ -1,4 +1,5 @@
-//! Reports the settings that have no effect in this node's cluster, and members that may run with other parameters.
+//! Reports the settings that have no effect in this node's cluster, and members that may run with
+//! other parameters.
 
 use headcount_swim::{Config, Detector, Engine};
 
@@ -53,7 +54,8 @@ impl SettingsWatch {
     }
 }
 
-/// What `own` asks for beyond the defaults, and does not get from the configuration `in_force`. A sentence each.
+/// What `own` asks for beyond the defaults, and does not get from the configuration `in_force`. A
+/// sentence each.
 fn without_effect(own: &Config, in_force: &Config, wants_wills: bool) -> Vec<String> {
     use Detector::{Lifeguard, Observers, Swim};
 

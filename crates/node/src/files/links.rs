@@ -10,8 +10,8 @@ const STICKY: u32 = 0o1000;
 const GROUP_REPLACES: u32 = 0o030;
 const OTHERS_REPLACE: u32 = 0o003;
 
-/// Refuses links whose owners could not change the target themselves. Returns the target's owner if a link is accepted
-/// only because it has the same owner.
+/// Refuses links whose owners could not change the target themselves. Returns the target's owner if
+/// a link is accepted only because it has the same owner.
 pub(super) fn check(links: &[Metadata], target: &Path) -> io::Result<Option<u32>> {
     let mut owner = None;
     for link in links.iter().filter(|link| link.uid() != 0 && rustix::process::geteuid().is_root())

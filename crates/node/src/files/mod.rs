@@ -1,7 +1,7 @@
 //! Replaces files so that a crash leaves the old or the new contents. All functions may block.
 //!
-//! The system's errors get no path. This module also serves the `headcount` program. It is no stable
-//! interface.
+//! The system's errors get no path. This module also serves the `headcount` program. It is no
+//! stable interface.
 
 #[cfg(unix)]
 mod links;
@@ -18,14 +18,14 @@ const LINKS_MAX: usize = 40;
 /// The target of symbolic links, which need not exist yet.
 ///
 /// # Errors
-/// The system would not follow a link: it is part of a cycle, or another user has put it into a folder such as `/tmp`.
-/// Or this process is root, and a link's owner could not change the target.
+/// The system would not follow a link: it is part of a cycle, or another user has put it into a
+/// folder such as `/tmp`. Or this process is root, and a link's owner could not change the target.
 pub fn resolve(path: &Path) -> io::Result<PathBuf> {
     resolve_with_owner(path).map(|(target, _)| target)
 }
 
-/// Also returns the owner that the target must keep, or else the next start would refuse the link. See
-/// [`Draft::set_owner`].
+/// Also returns the owner that the target must keep, or else the next start would refuse the link.
+/// See [`Draft::set_owner`].
 ///
 /// # Errors
 /// As for [`resolve`].
@@ -63,14 +63,15 @@ pub fn open_resolved(target: &Path, options: &mut OpenOptions) -> io::Result<Fil
     options.open(target)
 }
 
-/// A path that later changes of linked folders or of the working directory do not affect. There is none below a folder
-/// that this user may not search.
+/// A path that later changes of linked folders or of the working directory do not affect. There is
+/// none below a folder that this user may not search.
 pub(crate) fn with_canonical_folder(path: &Path) -> Option<PathBuf> {
     let folder = folder_of(path).canonicalize().ok().filter(|folder| folder.exists())?;
     Some(folder.join(path.file_name()?))
 }
 
-/// Windows does not replace an open file. Elsewhere the file stays open, so that its lock has no gap.
+/// Windows does not replace an open file. Elsewhere the file stays open, so that its lock has no
+/// gap.
 pub(crate) fn close_on_windows(file: &mut Option<File>) {
     if cfg!(windows) {
         *file = None;
@@ -95,7 +96,8 @@ fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// A new file beside the file that it will replace. It follows no link, and is removed if it is dropped.
+/// A new file beside the file that it will replace. It follows no link, and is removed if it is
+/// dropped.
 #[derive(Debug)]
 pub struct Draft {
     pub file: File,
@@ -108,7 +110,8 @@ impl Draft {
     pub const PRIVATE: u32 = 0o600;
     pub const SHARED: u32 = 0o666;
 
-    /// A draft with a random name. It is hidden and has no extension, so that `include *.conf` does not match it.
+    /// A draft with a random name. It is hidden and has no extension, so that `include *.conf` does
+    /// not match it.
     ///
     /// # Errors
     /// The folder takes no new file.
@@ -116,7 +119,8 @@ impl Draft {
         Draft::create(Builder::new().prefix(".headcount-"), target, mode)
     }
 
-    /// A draft named `TARGET.new`, for a single writer that may be killed often. It replaces an earlier draft.
+    /// A draft named `TARGET.new`, for a single writer that may be killed often. It replaces an
+    /// earlier draft.
     ///
     /// # Errors
     /// The folder takes no new file.
@@ -135,7 +139,8 @@ impl Draft {
         #[cfg(not(unix))]
         let _ = mode;
 
-        // `tempfile` only picks the name. Its paths are absolute, which fails below a folder that this user may not search.
+        // `tempfile` only picks the name. Its paths are absolute, which fails below a folder that
+        // this user may not search.
         let open = |absolute: &Path| {
             let path = folder_of(target).join(absolute.file_name().unwrap_or_default());
             options.open(&path).map(|file| (file, path))
@@ -154,7 +159,8 @@ impl Draft {
         let _ = owner;
     }
 
-    /// Syncs the draft and renames it. Returns the open file, with any lock. See also [`sync_folder_of`].
+    /// Syncs the draft and renames it. Returns the open file, with any lock. See also
+    /// [`sync_folder_of`].
     ///
     /// # Errors
     /// The target is unchanged then.

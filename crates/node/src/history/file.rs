@@ -2,9 +2,11 @@
 //! their sums. All functions here may block.
 //!
 //! - The file is compacted at each start, and whenever it has grown.
-//! - Unreadable lines are skipped, and the original file is kept as `FILE.unreadable-<Unix milliseconds>`.
-//! - A file with no history line in its first 128 KiB stays unchanged, unless it is empty, torn, or up to 16 MiB of
-//!   zeros. The node starts without that file, and reports the problem `history_file`.
+//! - Unreadable lines are skipped, and the original file is kept as
+//!   `FILE.unreadable-<Unix milliseconds>`.
+//! - A file with no history line in its first 128 KiB stays unchanged, unless it is empty, torn, or
+//!   up to 16 MiB of zeros. The node starts without that file, and reports the problem
+//!   `history_file`.
 //! - If writes to the file fail, the history continues in memory.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -25,8 +27,8 @@ const LINE_MAX_BYTES: usize = 64 << 10;
 /// rewritten.
 const GROWTH_MIN_BYTES: u64 = 1 << 20;
 
-/// A file without a history line in this many bytes at its start is unrelated. There is room for a damaged line and
-/// a whole one.
+/// A file without a history line in this many bytes at its start is unrelated. There is room for a
+/// damaged line and a whole one.
 const SAMPLE_BYTES: u64 = 2 * LINE_MAX_BYTES as u64;
 
 /// A larger file that begins with zeros, such as a disk image, is unrelated.
@@ -42,7 +44,8 @@ pub(super) struct HistoryFile {
     /// See [`files::resolve_with_owner`].
     owner: Option<u32>,
     cluster: String,
-    /// `None`: there was none, and the disk took no new one. On Windows, also after a failed rewrite.
+    /// `None`: there was none, and the disk took no new one. On Windows, also after a failed
+    /// rewrite.
     file: Option<File>,
     /// It may have lines that are not in the history, so a copy is kept before it is replaced.
     has_unread_lines: bool,
@@ -68,8 +71,8 @@ struct FileContents {
 
 impl HistoryFile {
     /// Opens or creates the file and reads it. If it has unreadable lines, a warning is logged and
-    /// a copy of the file is kept. All other lines are used. On a full or read-only disk it is written later.
-    /// Returns `None` for an unrelated file, which stays unchanged.
+    /// a copy of the file is kept. All other lines are used. On a full or read-only disk it is
+    /// written later. Returns `None` for an unrelated file, which stays unchanged.
     ///
     /// # Errors
     /// If the file cannot be used, is in use by another node, or belongs to another cluster. The
@@ -91,8 +94,8 @@ impl HistoryFile {
         if path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
             return Ok(None);
         }
-        // With the resolved path, a rewrite keeps a symbolic link intact, and replaces the locked file even if a link
-        // has changed since.
+        // With the resolved path, a rewrite keeps a symbolic link intact, and replaces the locked
+        // file even if a link has changed since.
         let (target, owner) = files::resolve_with_owner(path)
             .map_err(|error| problem(format!("cannot be opened: {error}")))?;
 
@@ -149,7 +152,8 @@ impl HistoryFile {
     /// Appends lines. With `sync`, waits until they are on disk.
     pub(super) fn append(&mut self, lines: &str, sync: bool) -> io::Result<()> {
         let Some(file) = &mut self.file else { return Err(io::ErrorKind::NotFound.into()) };
-        // The next start would report a partial line as damage. After an error, the whole file is rewritten.
+        // The next start would report a partial line as damage. After an error, the whole file is
+        // rewritten.
         let length = file.metadata()?.len();
         file.write_all(lines.as_bytes()).inspect_err(|_| _ = file.set_len(length))?;
         self.size_bytes += lines.len() as u64;
@@ -207,8 +211,8 @@ impl HistoryFile {
         Ok(())
     }
 
-    /// Copies the file, unchanged, to a new name beside it, and then replaces it. If either step fails, the copy is
-    /// removed, because the next attempt makes another.
+    /// Copies the file, unchanged, to a new name beside it, and then replaces it. If either step
+    /// fails, the copy is removed, because the next attempt makes another.
     fn replace_and_keep_copy(&self, fresh: Draft) -> io::Result<File> {
         let mut name = self.path.clone().into_os_string();
         name.push(format!(".unreadable-{}", unix_millis()));
@@ -237,8 +241,8 @@ fn copy_without_links(from: &Path, to: &Path) -> io::Result<()> {
     copy.commit().map(drop)
 }
 
-/// Whether the file holds something other than a history. A file that a crash has left empty, zeroed or with an
-/// incomplete first line counts as a history.
+/// Whether the file holds something other than a history. A file that a crash has left empty,
+/// zeroed or with an incomplete first line counts as a history.
 fn is_unrelated(file: &File) -> io::Result<bool> {
     let metadata = file.metadata()?;
     if !metadata.is_file() {

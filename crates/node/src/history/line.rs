@@ -7,7 +7,8 @@
 //! | `observer` | `at_ms`, `event`: `started`, `watching` (each minute), `isolated`, `reconnected`, `stopped` |
 //! | `sum`, `member` | the state of the history and of each member when the file was compacted |
 //!
-//! A member's events are `joined`, `suspected`, `refuted`, `failed`, `recovered`, `restarted`, `left` and `forgotten`.
+//! A member's events are `joined`, `suspected`, `refuted`, `failed`, `recovered`, `restarted`,
+//! `left` and `forgotten`.
 
 use headcount_analytics::{History, HistoryLimits, SavedHistory, SavedMember, Unusable, What};
 use headcount_state::{Instance, Name};

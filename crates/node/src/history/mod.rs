@@ -35,7 +35,8 @@ pub(crate) struct SharedHistory(Arc<Mutex<Inner>>);
 struct Inner {
     history: History,
     timeline: Timeline,
-    /// The time, the member and the evidence of the latest failures. The history file has no evidence.
+    /// The time, the member and the evidence of the latest failures. The history file has no
+    /// evidence.
     failures: VecDeque<(u64, Name, Evidence)>,
 }
 

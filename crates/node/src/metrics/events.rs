@@ -14,8 +14,8 @@ type Label = [(&'static str, &'static str); 1];
 /// Events that only begin or repair a stream, or report the result of a request.
 const NOT_COUNTED: [&str; 5] = ["snapshot", "gap", "seed", "census", "departed"];
 
-/// Detection times in seconds. Most are about the cluster's `detection_time`, which is 1 to 60 s, or a second or
-/// two if the port refused.
+/// Detection times in seconds. Most are about the cluster's `detection_time`, which is 1 to 60 s,
+/// or a second or two if the port refused.
 const DETECTION_BOUNDS: [f64; 12] =
     [0.5, 1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 30.0, 60.0];
 
@@ -30,7 +30,8 @@ impl EventMetrics {
         let by_name = Family::<Label, Counter>::default();
         let missed = Counter::default();
         let detection = Histogram::new(DETECTION_BOUNDS);
-        // A rate begins with the second sample, so the first event would not show in a series that it creates.
+        // A rate begins with the second sample, so the first event would not show in a series that
+        // it creates.
         for name in Event::NAMES.iter().filter(|name| !NOT_COUNTED.contains(name)) {
             drop(by_name.get_or_create(&[("event", *name)]));
         }

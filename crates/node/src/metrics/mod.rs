@@ -30,7 +30,8 @@ use prometheus_client::registry::Registry;
 use crate::node::Node;
 use events::EventMetrics;
 
-/// Registers the metrics of `node`. The registry holds a handle to the node, which keeps the node running.
+/// Registers the metrics of `node`. The registry holds a handle to the node, which keeps the node
+/// running.
 pub fn register(node: &Node, registry: &mut Registry) {
     let events = EventMetrics::register(registry);
     registry.register_collector(Box::new(NodeCollector { node: node.clone() }));

@@ -18,15 +18,18 @@ use crate::rpc::service::{Call, CallScope, Service};
 use crate::task::BoxedCall;
 
 impl Node {
-    /// Registers the handler for a service that members can call. Replaces any previous handler for that service.
+    /// Registers the handler for a service that members can call. Replaces any previous handler for
+    /// that service.
     ///
-    /// Each call has a time limit of ten protocol periods or five seconds, whichever is longer. The handler is cancelled,
-    /// at any `await`, when that time is over or the node stops. A caller that gives up earlier does not cancel the
-    /// handler. If this node calls its own service, the handler may run past the limit while the caller is still
-    /// waiting. A handler that has panicked still receives later calls.
+    /// Each call has a time limit of ten protocol periods or five seconds, whichever is longer. The
+    /// handler is cancelled, at any `await`, when that time is over or the node stops. A caller
+    /// that gives up earlier does not cancel the handler. If this node calls its own service, the
+    /// handler may run past the limit while the caller is still waiting. A handler that has
+    /// panicked still receives later calls.
     ///
-    /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the node running until
-    /// [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid that.
+    /// The handler is dropped when the node stops. A handler that captures a [`Node`] keeps the
+    /// node running until [`Node::shutdown`]. Capture a [`WeakNode`](crate::WeakNode) to avoid
+    /// that.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -50,8 +53,9 @@ impl Node {
         });
     }
 
-    /// Registers a service handler like [`Node::serve`], but the handler also receives the caller's name and can return
-    /// an error. The caller receives the error's text as [`CallFailure::Failed`].
+    /// Registers a service handler like [`Node::serve`], but the handler also receives the caller's
+    /// name and can return an error. The caller receives the error's text as
+    /// [`CallFailure::Failed`].
     pub fn try_serve<A, E>(
         &self,
         service: impl Into<String>,
@@ -73,16 +77,18 @@ impl Node {
         self.services().remove(service);
     }
 
-    /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply. The request can be up
-    /// to 4 MiB long, and is encrypted like all cluster traffic. The handler runs at most once, and [may have
-    /// run](NodeError::may_have_run) even if no reply arrives. The call fails early if the member is declared failed.
-    /// Only the named member runs the call, even if another member has taken its address. Cancel safe.
+    /// Calls a service that `member` has registered with [`Node::serve`], and returns the reply.
+    /// The request can be up to 4 MiB long, and is encrypted like all cluster traffic. The handler
+    /// runs at most once, and [may have run](NodeError::may_have_run) even if no reply arrives. The
+    /// call fails early if the member is declared failed. Only the named member runs the call, even
+    /// if another member has taken its address. Cancel safe.
     ///
-    /// If too many calls are in flight, this call waits for a free slot. The wait is limited to ten protocol periods or
-    /// five seconds, whichever is longer. [`Node::try_call`] lists all limits.
+    /// If too many calls are in flight, this call waits for a free slot. The wait is limited to ten
+    /// protocol periods or five seconds, whichever is longer. [`Node::try_call`] lists all limits.
     ///
     /// # Errors
-    /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has stopped.
+    /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node
+    /// has stopped.
     pub async fn call(
         &self,
         member: &str,
@@ -92,11 +98,12 @@ impl Node {
         Ok(self.try_call(member, service, body).await?)
     }
 
-    /// Calls a service of a member like [`Node::call`], but returns a [`CallError`], which distinguishes the causes of
-    /// a failure. Prefer this method.
+    /// Calls a service of a member like [`Node::call`], but returns a [`CallError`], which
+    /// distinguishes the causes of a failure. Prefer this method.
     ///
     /// # Limits
-    /// These limits apply to all methods that make calls. A node's calls to itself do not count as calls in flight.
+    /// These limits apply to all methods that make calls. A node's calls to itself do not count as
+    /// calls in flight.
     ///
     /// | what | limit |
     /// |---|---|
@@ -110,23 +117,24 @@ impl Node {
     /// | bytes of requests in flight at a node, in each direction | 52 MiB, and 5 MiB more for each level of nested calls |
     /// | bytes of large requests that a node is still reading | 64 MiB |
     ///
-    /// A call takes one slot for each 256 KiB of its request, which gives the limit in bytes. Answers take no slots.
-    /// The limits for one service and one peer shrink as the node fills up, so that a stuck handler or a dead member
-    /// cannot take all slots. Calls made by a handler have slots of their own: see [`CallScope`].
+    /// A call takes one slot for each 256 KiB of its request, which gives the limit in bytes.
+    /// Answers take no slots. The limits for one service and one peer shrink as the node fills up,
+    /// so that a stuck handler or a dead member cannot take all slots. Calls made by a handler have
+    /// slots of their own: see [`CallScope`].
     ///
     /// # Overload
-    /// A call that exceeds a limit at either end waits for a slot, and keeps its request in memory. Waiting calls are
-    /// normally served in order. If they keep expiring or being cancelled, the node serves last those calls that are
-    /// likely to be abandoned. A call that has too little time left for any answer then fails with
-    /// [`CallError::Overloaded`].
+    /// A call that exceeds a limit at either end waits for a slot, and keeps its request in memory.
+    /// Waiting calls are normally served in order. If they keep expiring or being cancelled, the
+    /// node serves last those calls that are likely to be abandoned. A call that has too little
+    /// time left for any answer then fails with [`CallError::Overloaded`].
     ///
-    /// [`Node::stats`] counts the calls that have waited. After a second of waiting, [`Node::problems`] reports
-    /// `overloaded`.
+    /// [`Node::stats`] counts the calls that have waited. After a second of waiting,
+    /// [`Node::problems`] reports `overloaded`.
     ///
     /// # Connections
-    /// Opening an encrypted connection takes two round trips, so the first call to a member can miss a short deadline.
-    /// The connection still opens, and later calls reuse it. Calls use at most 736 sockets. Membership, the key-value
-    /// store and the voters have separate capacity.
+    /// Opening an encrypted connection takes two round trips, so the first call to a member can
+    /// miss a short deadline. The connection still opens, and later calls reuse it. Calls use at
+    /// most 736 sockets. Membership, the key-value store and the voters have separate capacity.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -139,14 +147,16 @@ impl Node {
         self.deliver(member, service, body.into(), Delivery::default()).await
     }
 
-    /// Like [`Node::try_call`], but with a deadline for the whole call. If too many calls are in flight, the call first
-    /// waits for a free slot, and this wait counts towards the deadline. The handler has a separate time limit (10 s by
-    /// default), which a longer deadline does not extend.
+    /// Like [`Node::try_call`], but with a deadline for the whole call. If too many calls are in
+    /// flight, the call first waits for a free slot, and this wait counts towards the deadline. The
+    /// handler has a separate time limit (10 s by default), which a longer deadline does not
+    /// extend.
     ///
     /// # Errors
-    /// [`CallError::Overloaded`] if the call gets no slot before its deadline, or under sustained overload gets one too
-    /// late for even the fastest answer. If the deadline expires at any other stage, the error is
-    /// [`NodeError::NoAnswer`], and [`CallError::may_have_run`] tells whether the request was sent.
+    /// [`CallError::Overloaded`] if the call gets no slot before its deadline, or under sustained
+    /// overload gets one too late for even the fastest answer. If the deadline expires at any other
+    /// stage, the error is [`NodeError::NoAnswer`], and [`CallError::may_have_run`] tells whether
+    /// the request was sent.
     pub async fn try_call_within(
         &self,
         member: &str,
@@ -158,8 +168,8 @@ impl Node {
         self.deliver(member, service, body.into(), delivery).await
     }
 
-    /// Like [`Node::call`], but retries on a new connection if a pooled connection fails. The handler may then run
-    /// twice, so use this only for idempotent requests.
+    /// Like [`Node::call`], but retries on a new connection if a pooled connection fails. The
+    /// handler may then run twice, so use this only for idempotent requests.
     ///
     /// # Errors
     /// The same as for [`Node::call`].
@@ -172,7 +182,8 @@ impl Node {
         Ok(self.try_call_repeatable(member, service, body).await?)
     }
 
-    /// Like [`Node::call_repeatable`], but returns a [`CallError`], which distinguishes the causes of a failure.
+    /// Like [`Node::call_repeatable`], but returns a [`CallError`], which distinguishes the causes
+    /// of a failure.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -202,8 +213,8 @@ impl Node {
         })
     }
 
-    /// Starts the handler at once: the call needs no connection, and so no room. The future does not keep the node
-    /// running.
+    /// Starts the handler at once: the call needs no connection, and so no room. The future does
+    /// not keep the node running.
     pub(super) fn call_own_service(
         &self,
         service: &str,

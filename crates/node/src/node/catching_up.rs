@@ -8,7 +8,8 @@ use super::Node;
 
 type Check = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// Says what this node's voter still waits for. The voter belongs to a crate that depends on this one.
+/// Says what this node's voter still waits for. The voter belongs to a crate that depends on this
+/// one.
 #[derive(Default)]
 pub(crate) struct VoterProgress(Mutex<Option<Check>>);
 
@@ -26,20 +27,22 @@ impl fmt::Debug for VoterProgress {
 }
 
 impl Node {
-    /// Describes what this node is still waiting for after startup, or returns `None` once the node has caught up. A
-    /// rolling restart should wait for `None` before it stops the next member.
+    /// Describes what this node is still waiting for after startup, or returns `None` once the node
+    /// has caught up. A rolling restart should wait for `None` before it stops the next member.
     ///
     /// A node has caught up when all of these conditions hold:
     /// - The node has joined the cluster and knows which members have failed.
     /// - The node has received the shared maps of the key-value store.
-    /// - The node is in contact with every live voter. A voter is a member that counts towards the quorum.
-    /// - If the node is a voter in leader election, it has the entries of the Raft log that were committed when it first
-    ///   heard from the Raft leader.
+    /// - The node is in contact with every live voter. A voter is a member that counts towards the
+    ///   quorum.
+    /// - If the node is a voter in leader election, it has the entries of the Raft log that were
+    ///   committed when it first heard from the Raft leader.
     /// - Either all voters are up, or the quorum can survive the loss of one more voter.
     ///
     /// A node without peers counts as caught up, so first wait for peers with [`Node::wait_for`].
     ///
-    /// To check the shared maps, each call contacts up to eight peers. A call takes three seconds at most. Cancel safe.
+    /// To check the shared maps, each call contacts up to eight peers. A call takes three seconds
+    /// at most. Cancel safe.
     pub async fn catching_up(&self) -> Option<String> {
         if !self.is_ready() {
             return Some("it has not joined its cluster".to_owned());

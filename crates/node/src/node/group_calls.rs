@@ -21,13 +21,14 @@ use crate::rpc::service::CallScope;
 use crate::task::boxed;
 
 impl Node {
-    /// Calls `service` on all `members` concurrently, using [`Node::try_call_within`], and returns one result per
-    /// member. Returns when all members have answered or the deadline passes. The result for a member that has not
-    /// answered is [`NodeError::NoAnswer`], although its handler may have run. The result is [`CallError::Overloaded`]
-    /// if the call could not start because too many calls were in flight. Cancel safe.
+    /// Calls `service` on all `members` concurrently, using [`Node::try_call_within`], and returns
+    /// one result per member. Returns when all members have answered or the deadline passes. The
+    /// result for a member that has not answered is [`NodeError::NoAnswer`], although its handler
+    /// may have run. The result is [`CallError::Overloaded`] if the call could not start because
+    /// too many calls were in flight. Cancel safe.
     ///
-    /// `Members::with_tag` also selects members that are draining. To call only those that take work, filter
-    /// `Members::serving` instead.
+    /// `Members::with_tag` also selects members that are draining. To call only those that take
+    /// work, filter `Members::serving` instead.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -64,12 +65,13 @@ impl Node {
         }
     }
 
-    /// Calls `service` on all `members` concurrently like [`Node::call_all`], but yields each member's result as it
-    /// arrives. Use this to go on after the first answer or after a majority, so that a stalled member causes no delay.
+    /// Calls `service` on all `members` concurrently like [`Node::call_all`], but yields each
+    /// member's result as it arrives. Use this to go on after the first answer or after a majority,
+    /// so that a stalled member causes no delay.
     ///
-    /// The calls start at once. If you drop the [`CallResults`], the remaining calls go on until they are answered or
-    /// the deadline passes, and their results are discarded. So a write that stops at a majority still reaches the other
-    /// members. The calls do not keep the node running.
+    /// The calls start at once. If you drop the [`CallResults`], the remaining calls go on until
+    /// they are answered or the deadline passes, and their results are discarded. So a write that
+    /// stops at a majority still reaches the other members. The calls do not keep the node running.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

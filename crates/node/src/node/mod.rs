@@ -46,15 +46,16 @@ use crate::task::{BoxedCall, boxed};
 
 /// One member of a cluster, running in this process.
 ///
-/// This is a cheap handle. Clones refer to the same node, and dropping the last one shuts the node down. Reading the
-/// node's state never waits for the protocol task. All methods are safe to call inside a loop over [`Events`].
+/// This is a cheap handle. Clones refer to the same node, and dropping the last one shuts the node
+/// down. Reading the node's state never waits for the protocol task. All methods are safe to call
+/// inside a loop over [`Events`].
 ///
-/// When a method returns, its effect is already visible in [`Node::own`], [`Node::member`], [`Node::members`],
-/// [`Node::bans`], [`Node::parameters`] and [`Node::is_ready`].
+/// When a method returns, its effect is already visible in [`Node::own`], [`Node::member`],
+/// [`Node::members`], [`Node::bans`], [`Node::parameters`] and [`Node::is_ready`].
 ///
 /// # What ends when
-/// The table shows what happens to the work that a member has begun. Its writes are the keys, messages and entries of
-/// shared maps that it has not sent yet.
+/// The table shows what happens to the work that a member has begun. Its writes are the keys,
+/// messages and entries of shared maps that it has not sent yet.
 ///
 /// | after | running handlers | calls in flight | leases | writes | event streams |
 /// |---|---|---|---|---|---|
@@ -64,9 +65,11 @@ use crate::task::{BoxedCall, boxed};
 /// | it is declared failed | go on | calls to it end | are renewed if it reaches the voters | are sent when it returns | go on |
 /// | [`Node::shutdown`] | are cancelled | end | expire | are lost | end |
 ///
-/// - A call that ends in this way may have run, if it was sent. Later calls to a failed member keep their deadlines.
+/// - A call that ends in this way may have run, if it was sent. Later calls to a failed member keep
+///   their deadlines.
 /// - A peer refuses the new calls of an evicted member once it knows of the ban.
-/// - A lease is never cut short. Call `Seat::resign` before you leave, so that the next leader need not wait.
+/// - A lease is never cut short. Call `Seat::resign` before you leave, so that the next leader need
+///   not wait.
 /// - Writes fail after a shutdown.
 /// - Dropping the last handle has the effect of a shutdown. A `Seat` holds a handle.
 #[derive(Clone, Debug)]
@@ -74,7 +77,8 @@ pub struct Node {
     inner: Arc<Inner>,
 }
 
-/// A handle that does not keep its node running, for handlers and background tasks. See [`Node::downgrade`].
+/// A handle that does not keep its node running, for handlers and background tasks. See
+/// [`Node::downgrade`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct WeakNode {
@@ -82,8 +86,8 @@ pub struct WeakNode {
 }
 
 impl WeakNode {
-    /// Returns a [`Node`] handle, or `None` if every `Node` handle has been dropped. The returned node may already be
-    /// shut down.
+    /// Returns a [`Node`] handle, or `None` if every `Node` handle has been dropped. The returned
+    /// node may already be shut down.
     pub fn upgrade(&self) -> Option<Node> {
         self.inner.upgrade().map(|inner| Node { inner })
     }
@@ -129,19 +133,20 @@ impl Node {
         self.inner.name.as_str()
     }
 
-    /// The advertised address, at which other members reach this node by UDP and TCP. It can change while the node
-    /// runs, unless an IP address is configured: see [`crate::Builder::advertise`].
+    /// The advertised address, at which other members reach this node by UDP and TCP. It can change
+    /// while the node runs, unless an IP address is configured: see [`crate::Builder::advertise`].
     pub fn address(&self) -> SocketAddr {
         self.inner.shared.report.load().address
     }
 
-    /// The address that this node listens on. If port 0 was requested, the address has the port that was assigned.
+    /// The address that this node listens on. If port 0 was requested, the address has the port
+    /// that was assigned.
     pub fn bound(&self) -> SocketAddr {
         self.inner.bound
     }
 
-    /// A snapshot of the members that this node sees. Taking the snapshot and looking up a member are cheap at any
-    /// cluster size, but iterating over a new snapshot copies the list.
+    /// A snapshot of the members that this node sees. Taking the snapshot and looking up a member
+    /// are cheap at any cluster size, but iterating over a new snapshot copies the list.
     pub fn members(&self) -> Members {
         self.inner.shared.members()
     }
@@ -151,8 +156,8 @@ impl Node {
         self.inner.shared.member(name)
     }
 
-    /// Waits until the number of live members, including this node, reaches `members`. Returns the member list. Cancel
-    /// safe.
+    /// Waits until the number of live members, including this node, reaches `members`. Returns the
+    /// member list. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.
@@ -168,8 +173,8 @@ impl Node {
         }
     }
 
-    /// This node's own entry in the member list. `None` while another process holds this node's name after a name
-    /// conflict.
+    /// This node's own entry in the member list. `None` while another process holds this node's
+    /// name after a name conflict.
     pub fn own(&self) -> Option<Member> {
         self.inner.shared.own(self.name())
     }
@@ -179,25 +184,28 @@ impl Node {
         &self.inner.store
     }
 
-    /// Subscribes to this node's events. The stream yields a snapshot of the members first, then events as they occur.
+    /// Subscribes to this node's events. The stream yields a snapshot of the members first, then
+    /// events as they occur.
     pub fn events(&self) -> Events {
         Events::new(self.inner.shared.subscribe(), Arc::clone(&self.inner.shared))
     }
 
-    /// Returns a handle for reading each member's load, uptime and network link measurements. Only members in direct
-    /// contact with this node are included. The handle stays up to date and does not keep the node running.
+    /// Returns a handle for reading each member's load, uptime and network link measurements. Only
+    /// members in direct contact with this node are included. The handle stays up to date and does
+    /// not keep the node running.
     pub fn contacts(&self) -> Contacts {
         Contacts::new(Arc::clone(&self.inner.shared))
     }
 
-    /// The cluster's health level, with the numbers of live and failed members. Refreshed at least once per protocol
-    /// period. [`crate::Event::HealthChanged`] reports a change of the level. For JSON, use
-    /// [`HealthView::of`](crate::view::HealthView::of).
+    /// The cluster's health level, with the numbers of live and failed members. Refreshed at least
+    /// once per protocol period. [`crate::Event::HealthChanged`] reports a change of the level. For
+    /// JSON, use [`HealthView::of`](crate::view::HealthView::of).
     pub fn health(&self) -> ClusterHealth {
         self.inner.shared.report.load().health
     }
 
-    /// The names of the members that are proven dead, including missing members whose records have expired.
+    /// The names of the members that are proven dead, including missing members whose records have
+    /// expired.
     #[doc(hidden)]
     pub fn proven_dead(&self) -> Vec<String> {
         self.proven_dead_within(Duration::MAX)
@@ -215,33 +223,37 @@ impl Node {
         self.inner.shared.listing()
     }
 
-    /// The time elapsed since a timestamp that was taken on this node's clock, as in `node.elapsed(member.since())`.
+    /// The time elapsed since a timestamp that was taken on this node's clock, as in
+    /// `node.elapsed(member.since())`.
     pub fn elapsed(&self, since: Time) -> Duration {
         self.now().since(since)
     }
 
-    /// The current time on this node's monotonic clock. Timestamps such as [`Member::since`] use this clock.
+    /// The current time on this node's monotonic clock. Timestamps such as [`Member::since`] use
+    /// this clock.
     pub fn now(&self) -> Time {
         self.inner.shared.now()
     }
 
-    /// Returns a copy of the membership events, such as joins and failures, that this node has recorded about other
-    /// members. Recent events are kept individually, and older events only as totals. With
-    /// [`crate::Builder::history_file`], the history includes events from before this node restarted. The history lags
-    /// slightly behind [`Node::events`].
+    /// Returns a copy of the membership events, such as joins and failures, that this node has
+    /// recorded about other members. Recent events are kept individually, and older events only as
+    /// totals. With [`crate::Builder::history_file`], the history includes events from before this
+    /// node restarted. The history lags slightly behind [`Node::events`].
     pub fn history(&self) -> History {
         self.inner.history.history()
     }
 
-    /// The evidence of the latest failures in [`Node::history`], each with the time of its event and its member.
+    /// The evidence of the latest failures in [`Node::history`], each with the time of its event
+    /// and its member.
     #[doc(hidden)]
     pub fn failure_evidence(&self) -> Vec<(u64, headcount_state::Name, headcount_state::Evidence)> {
         self.inner.history.failures()
     }
 
-    /// Reliability statistics for each peer and for the whole cluster: failure counts, availability, mean time between
-    /// failures and mean time to recovery. Computed from [`Node::history`], in time proportional to the number of
-    /// members. For JSON, use [`ReportView::new`](crate::view::ReportView::new).
+    /// Reliability statistics for each peer and for the whole cluster: failure counts,
+    /// availability, mean time between failures and mean time to recovery. Computed from
+    /// [`Node::history`], in time proportional to the number of members. For JSON, use
+    /// [`ReportView::new`](crate::view::ReportView::new).
     pub fn reliability(&self) -> HistoryReport {
         self.inner.history.report()
     }
@@ -257,8 +269,9 @@ impl Node {
         }
     }
 
-    /// How full each of the protocol's bounded queues and tables is. Refreshed once per protocol period.
-    /// [`Event::NearlyFull`](crate::Event::NearlyFull) reports a queue or table that is close to its limit.
+    /// How full each of the protocol's bounded queues and tables is. Refreshed once per protocol
+    /// period. [`Event::NearlyFull`](crate::Event::NearlyFull) reports a queue or table that is
+    /// close to its limit.
     pub fn occupancy(&self) -> Vec<Part> {
         Vec::clone(&self.inner.shared.parts.load())
     }
@@ -273,8 +286,8 @@ impl Node {
         self.inner.shared.condition()
     }
 
-    /// The problems that this node has detected locally or in the cluster, with suggested remedies. Empty if there are
-    /// no problems. `headcount doctor` shows the same problems.
+    /// The problems that this node has detected locally or in the cluster, with suggested remedies.
+    /// Empty if there are no problems. `headcount doctor` shows the same problems.
     pub fn problems(&self) -> Vec<Problem> {
         self.problems_of(&self.listing())
     }
@@ -311,29 +324,31 @@ impl Node {
         self.inner.shared.problems.reporter()
     }
 
-    /// Whether this node is on the majority side of a network partition. Use the result to guard work that must not run
-    /// on both sides: `if node.quorum().is_majority() { .. }`. Configure [`crate::Builder::voters`] or
-    /// [`crate::Builder::expected_size`] first; otherwise the node never reports a majority. [`Quorum`] describes the
-    /// limitations.
+    /// Whether this node is on the majority side of a network partition. Use the result to guard
+    /// work that must not run on both sides: `if node.quorum().is_majority() { .. }`. Configure
+    /// [`crate::Builder::voters`] or [`crate::Builder::expected_size`] first; otherwise the node
+    /// never reports a majority. [`Quorum`] describes the limitations.
     pub fn quorum(&self) -> Quorum {
         self.inner.shared.quorum()
     }
 
-    /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with seeds is ready once
-    /// it has joined through a seed, or another member has joined through this node.
+    /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with
+    /// seeds is ready once it has joined through a seed, or another member has joined through this
+    /// node.
     ///
-    /// A node is not ready if it is leaving, has stopped, has been evicted, or has lost a name conflict to another
-    /// process.
+    /// A node is not ready if it is leaving, has stopped, has been evicted, or has lost a name
+    /// conflict to another process.
     pub fn is_ready(&self) -> bool {
         self.inner.shared.is_ready()
     }
 
-    /// Why [`Node::members`] may not show the cluster, or `None` if the node knows of no reason. Cheap enough for each
-    /// request. [`Event::DoubtChanged`](crate::Event::DoubtChanged) follows each change.
+    /// Why [`Node::members`] may not show the cluster, or `None` if the node knows of no reason.
+    /// Cheap enough for each request. [`Event::DoubtChanged`](crate::Event::DoubtChanged) follows
+    /// each change.
     ///
-    /// Nodes that are cut off together have no doubt; only [`Node::quorum`] covers that case. A restarted node without
-    /// other seeds and without a [state file](crate::Builder::state_file) has none either: it is a cluster of one until a
-    /// peer finds it.
+    /// Nodes that are cut off together have no doubt; only [`Node::quorum`] covers that case. A
+    /// restarted node without other seeds and without a [state file](crate::Builder::state_file)
+    /// has none either: it is a cluster of one until a peer finds it.
     pub fn doubt(&self) -> Option<Doubt> {
         self.inner.shared.doubt()
     }
@@ -346,11 +361,13 @@ impl Node {
         if self.inner.shared.ready().await { Ok(()) } else { Err(NodeError::Stopped) }
     }
 
-    /// Makes one attempt to join the cluster, contacting all `seeds` (`host` or `host:port`) concurrently. Returns when
-    /// one seed accepts this node, when all seeds have failed, or at the deadline. Dropping the future cancels the
-    /// join. If this node is leaving, the join fails immediately.
+    /// Makes one attempt to join the cluster, contacting all `seeds` (`host` or `host:port`)
+    /// concurrently. Returns when one seed accepts this node, when all seeds have failed, or at the
+    /// deadline. Dropping the future cancels the join. If this node is leaving, the join fails
+    /// immediately.
     ///
-    /// You do not need this method for seeds that were passed to the builder: the node retries those seeds forever.
+    /// You do not need this method for seeds that were passed to the builder: the node retries
+    /// those seeds forever.
     pub async fn join<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,
@@ -377,12 +394,13 @@ impl Node {
         })
     }
 
-    /// Replaces the seeds that were set with [`crate::Builder::seeds`]. The node retries the new seeds forever. Seeds
-    /// from a ticket (join token) or a discovery source are kept, and no member is removed.
+    /// Replaces the seeds that were set with [`crate::Builder::seeds`]. The node retries the new
+    /// seeds forever. Seeds from a ticket (join token) or a discovery source are kept, and no
+    /// member is removed.
     ///
     /// # Errors
-    /// [`NodeError::Setting`] if a seed is not a valid address; the old seeds then remain. [`NodeError::Stopped`] if
-    /// the node has stopped.
+    /// [`NodeError::Setting`] if a seed is not a valid address; the old seeds then remain.
+    /// [`NodeError::Stopped`] if the node has stopped.
     pub async fn set_seeds<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,
@@ -428,12 +446,12 @@ impl Node {
         self.change_tags([(key, None::<String>)]).await
     }
 
-    /// Changes several of this node's tags at once: `Some(value)` sets a tag, and `None` removes it. Other tags are
-    /// kept.
+    /// Changes several of this node's tags at once: `Some(value)` sets a tag, and `None` removes
+    /// it. Other tags are kept.
     ///
     /// # Errors
-    /// Fails if the tags would exceed 256 bytes, a key is empty, or the node has stopped. See [`Node::set_tags`] for
-    /// the error variants.
+    /// Fails if the tags would exceed 256 bytes, a key is empty, or the node has stopped. See
+    /// [`Node::set_tags`] for the error variants.
     pub async fn change_tags<K: Into<String>, V: Into<String>>(
         &self,
         changes: impl IntoIterator<Item = (K, Option<V>)>,
@@ -449,8 +467,8 @@ impl Node {
         self.set_own(OwnAttributes::SomeTags(map_of(changes)))
     }
 
-    /// Sets whether the application is ready for work. This does not affect liveness: a node that is not ready for work
-    /// remains a live member of the cluster.
+    /// Sets whether the application is ready for work. This does not affect liveness: a node that
+    /// is not ready for work remains a live member of the cluster.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -479,17 +497,19 @@ impl Node {
         (report.parameters, report.set_at_ms)
     }
 
-    /// Removes a member from the cluster, and bans its name for `duration`. The ban survives network partitions and
-    /// restarts of the member. All members learn of the ban within a few protocol periods. Members that join later
-    /// learn of it too. The ban is lost only if all nodes stop and no node has a state file.
+    /// Removes a member from the cluster, and bans its name for `duration`. The ban survives
+    /// network partitions and restarts of the member. All members learn of the ban within a few
+    /// protocol periods. Members that join later learn of it too. The ban is lost only if all nodes
+    /// stop and no node has a state file.
     ///
-    /// The evicted process keeps running, and reports [`Standing::Evicted`](crate::health::Standing::Evicted). It
-    /// rejoins when the ban expires, or after [`Node::unban`]. Once evicted, a failed member no longer lowers the
-    /// cluster's health.
+    /// The evicted process keeps running, and reports
+    /// [`Standing::Evicted`](crate::health::Standing::Evicted). It rejoins when the ban expires, or
+    /// after [`Node::unban`]. Once evicted, a failed member no longer lowers the cluster's health.
     ///
     /// # Errors
-    /// [`NodeError::Name`] if the name is invalid, [`NodeError::Ban`] if the member cannot be evicted, or
-    /// [`NodeError::Stopped`] if the node has stopped. Nothing has changed in these cases.
+    /// [`NodeError::Name`] if the name is invalid, [`NodeError::Ban`] if the member cannot be
+    /// evicted, or [`NodeError::Stopped`] if the node has stopped. Nothing has changed in these
+    /// cases.
     pub async fn evict(
         &self,
         name: &str,
@@ -501,7 +521,8 @@ impl Node {
         Ok(self.execute(|reply| Command::Evict { name, duration, reason, reply }).await??)
     }
 
-    /// Lifts the ban on an evicted member, so that the member can rejoin. Returns false if `name` is not banned.
+    /// Lifts the ban on an evicted member, so that the member can rejoin. Returns false if `name`
+    /// is not banned.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
@@ -510,14 +531,16 @@ impl Node {
         self.execute(|reply| Command::Unban(name, reply)).await
     }
 
-    /// Makes the whole cluster forget the named failed members, so that they no longer lower the cluster's health.
-    /// Returns the names that were forgotten. Names of live members are ignored. No member contacts the addresses of
-    /// forgotten members any more, unless they are seeds. A peer from a [state file](crate::Builder::state_file) is a seed
-    /// until it is forgotten through the node that has the file, or until that node's next start.
+    /// Makes the whole cluster forget the named failed members, so that they no longer lower the
+    /// cluster's health. Returns the names that were forgotten. Names of live members are ignored.
+    /// No member contacts the addresses of forgotten members any more, unless they are seeds. A
+    /// peer from a [state file](crate::Builder::state_file) is a seed until it is forgotten through
+    /// the node that has the file, or until that node's next start.
     ///
-    /// Headcount 0.1.3 and older can forget a member only by banning its name. If any live member runs such a version,
-    /// each forgotten name is also banned for a minute. The cluster holds at most 64 bans. If there is no room for a
-    /// ban, the call skips that name. Pass the skipped names again later.
+    /// Headcount 0.1.3 and older can forget a member only by banning its name. If any live member
+    /// runs such a version, each forgotten name is also banned for a minute. The cluster holds at
+    /// most 64 bans. If there is no room for a ban, the call skips that name. Pass the skipped
+    /// names again later.
     ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
@@ -526,7 +549,8 @@ impl Node {
         self.execute(|reply| Command::Forget(names, reply)).await
     }
 
-    /// The names from the state file that are not live, and whose addresses this node uses as seeds.
+    /// The names from the state file that are not live, and whose addresses this node uses as
+    /// seeds.
     #[doc(hidden)]
     pub fn remembered_peers(&self) -> Vec<String> {
         let mut names = self.inner.shared.presence.load().seed_names();
@@ -534,7 +558,8 @@ impl Node {
         names
     }
 
-    /// What this node knows about the peers of its state file, or of its latest silence, that are not live:
+    /// What this node knows about the peers of its state file, or of its latest silence, that are
+    /// not live:
     ///
     /// - `silent`: expected, and was live in this process.
     /// - `saved`: expected, and known only from the state file.
@@ -551,9 +576,10 @@ impl Node {
         self.inner.shared.bans.load().to_vec()
     }
 
-    /// Runs a census: asks every live member whether it sees the same members as this node. A census takes one or two
-    /// protocol periods. With 10,000 members or more, it takes six periods. Simultaneous callers share one census. For
-    /// a cheaper estimate, use [`Members::agreement`]. Cancel safe.
+    /// Runs a census: asks every live member whether it sees the same members as this node. A
+    /// census takes one or two protocol periods. With 10,000 members or more, it takes six periods.
+    /// Simultaneous callers share one census. For a cheaper estimate, use [`Members::agreement`].
+    /// Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
@@ -561,12 +587,13 @@ impl Node {
         self.execute(Command::Census).await
     }
 
-    /// Fetches another member's member list and link measurements, for example to compare them with this node's. Takes
-    /// a round trip or two, or up to 15 protocol periods if the member does not answer. Cancel safe.
+    /// Fetches another member's member list and link measurements, for example to compare them with
+    /// this node's. Takes a round trip or two, or up to 15 protocol periods if the member does not
+    /// answer. Cancel safe.
     ///
     /// # Errors
-    /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node has
-    /// stopped.
+    /// [`NodeError::UnknownMember`], [`NodeError::NoAnswer`], or [`NodeError::Stopped`] if the node
+    /// has stopped.
     pub async fn view_of(&self, name: &str) -> Result<RemoteView, NodeError> {
         self.view_of_boxed(name).await
     }
@@ -591,7 +618,8 @@ impl Node {
         })
     }
 
-    /// Lets a new session apply the bans and parameters that its agent has from a state file and does not gossip.
+    /// Lets a new session apply the bans and parameters that its agent has from a state file and
+    /// does not gossip.
     #[doc(hidden)]
     pub async fn borrow_settings_of(&self, agent: &Node) -> Result<(), NodeError> {
         let settings = agent.execute(Command::DoubtfulSettings).await?;

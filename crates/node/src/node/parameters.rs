@@ -1,7 +1,8 @@
 //! Changes the parameters of the cluster, and reports older members that ignore the change.
 //!
-//! Releases before 0.1.8 silently keep their parameters if the new ones exceed their `missing_ttl` or `tombstone_ttl`.
-//! Only the window of their view shows that: it is ten periods long, or as long as their uptime if that is shorter.
+//! Releases before 0.1.8 silently keep their parameters if the new ones exceed their `missing_ttl`
+//! or `tombstone_ttl`. Only the window of their view shows that: it is ten periods long, or as long
+//! as their uptime if that is shorter.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,12 +33,14 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
 impl Node {
     /// Changes the failure detector and the detection time of the whole cluster.
     ///
-    /// The detection time is how long a member may be silent before it is declared failed: 800 ms to 150 s. If that time
-    /// changes, the protocol period becomes a fifth of it, limited to between 200 ms and 5 s.
+    /// The detection time is how long a member may be silent before it is declared failed: 800 ms
+    /// to 150 s. If that time changes, the protocol period becomes a fifth of it, limited to
+    /// between 200 ms and 5 s.
     ///
-    /// The change applies to this node at once, and to other members within a few protocol periods. Members that join
-    /// later adopt it too. Suspicion timers restart. After a restart of the whole cluster, the configured settings
-    /// apply again, unless a member has a [state file](crate::Builder::state_file). Returns the new settings.
+    /// The change applies to this node at once, and to other members within a few protocol periods.
+    /// Members that join later adopt it too. Suspicion timers restart. After a restart of the whole
+    /// cluster, the configured settings apply again, unless a member has a
+    /// [state file](crate::Builder::state_file). Returns the new settings.
     ///
     /// # Errors
     /// [`NodeError::Protocol`] if the time is out of range; nothing has changed then.
@@ -90,7 +93,8 @@ impl Node {
     }
 }
 
-/// Runs until each of these members has adopted the period or is gone, or until the period changes again.
+/// Runs until each of these members has adopted the period or is gone, or until the period changes
+/// again.
 async fn follow_adoption(
     node: WeakNode,
     period: Duration,

@@ -18,40 +18,47 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leave {
-    /// Number of peers that acknowledged the leave. These peers gossip it to the rest of the cluster.
+    /// Number of peers that acknowledged the leave. These peers gossip it to the rest of the
+    /// cluster.
     pub acknowledged: usize,
-    /// Whether enough peers acknowledged the leave: 8 peers, or all peers in a smaller cluster. Also true if this node
-    /// was the only member. False if the deadline passed first or the node has stopped.
+    /// Whether enough peers acknowledged the leave: 8 peers, or all peers in a smaller cluster.
+    /// Also true if this node was the only member. False if the deadline passed first or the node
+    /// has stopped.
     pub complete: bool,
-    /// Whether the peers have received all of this node's writes: keys, [messages](Store::publish) and entries of
-    /// [shared maps](Store::map). Also true if there are no live peers.
+    /// Whether the peers have received all of this node's writes: keys, [messages](Store::publish)
+    /// and entries of [shared maps](Store::map). Also true if there are no live peers.
     ///
-    /// If false, some writes may be lost. There are three possible causes: a peer did not confirm the writes in time,
-    /// this node was no longer a member, or the application wrote more data while the node was leaving.
+    /// If false, some writes may be lost. There are three possible causes: a peer did not confirm
+    /// the writes in time, this node was no longer a member, or the application wrote more data
+    /// while the node was leaving.
     pub writes_delivered: bool,
 }
 
 impl Node {
-    /// Leaves the cluster gracefully, so that peers mark this node as `left` instead of `failed`. Returns by the
-    /// deadline. The node keeps answering its peers until it is shut down. The method takes four steps:
+    /// Leaves the cluster gracefully, so that peers mark this node as `left` instead of `failed`.
+    /// Returns by the deadline. The node keeps answering its peers until it is shut down. The
+    /// method takes four steps:
     ///
-    /// 1. It waits for running [service handlers](Node::serve) to finish, for at most a quarter of the deadline.
-    /// 2. It delivers pending writes to its peers: keys of the key-value store, [messages](Store::publish), and entries
-    ///    of [shared maps](Store::map). This step takes at most half the deadline.
+    /// 1. It waits for running [service handlers](Node::serve) to finish, for at most a quarter of
+    ///    the deadline.
+    /// 2. It delivers pending writes to its peers: keys of the key-value store,
+    ///    [messages](Store::publish), and entries of [shared maps](Store::map). This step takes at
+    ///    most half the deadline.
     /// 3. It announces the departure, and waits until enough peers have acknowledged.
-    /// 4. It waits until all handlers have finished and 250 ms have passed without a new service call. A node that has
-    ///    never received a call skips this step.
+    /// 4. It waits until all handlers have finished and 250 ms have passed without a new service
+    ///    call. A node that has never received a call skips this step.
     ///
-    /// Steps 1 and 4 each wait no longer than the timeout of a service call. Step 2 spends at most one protocol period
-    /// on keys, and does not wait for suspect or unreachable peers.
+    /// Steps 1 and 4 each wait no longer than the timeout of a service call. Step 2 spends at most
+    /// one protocol period on keys, and does not wait for suspect or unreachable peers.
     ///
-    /// Pass four times your slowest handler's time, or that handler's writes may be lost. The method does not wait for
-    /// the calls that your own tasks make.
+    /// Pass four times your slowest handler's time, or that handler's writes may be lost. The
+    /// method does not wait for the calls that your own tasks make.
     ///
-    /// Step 2 takes at most 30 s. It sends messages to all live members, and writes to shared maps to eight members,
-    /// which pass them on. Peers must confirm the keys of the last three protocol periods. Older keys are normally
-    /// assumed to have arrived by gossip; call [`Store::spread`] first to have every peer confirm them. The node logs a
-    /// warning if writes may be lost, and also if it is the last member and holds shared maps.
+    /// Step 2 takes at most 30 s. It sends messages to all live members, and writes to shared maps
+    /// to eight members, which pass them on. Peers must confirm the keys of the last three protocol
+    /// periods. Older keys are normally assumed to have arrived by gossip; call [`Store::spread`]
+    /// first to have every peer confirm them. The node logs a warning if writes may be lost, and
+    /// also if it is the last member and holds shared maps.
     pub async fn leave(&self, deadline: Duration) -> Leave {
         self.leave_boxed(deadline).await
     }
@@ -98,8 +105,8 @@ impl Node {
         self.inner.shared.stopped().await;
     }
 
-    /// Stops the node, frees its port, and writes its state and history files. Takes at most 5 seconds. Call
-    /// [`Node::leave`] first, or peers will declare this node failed.
+    /// Stops the node, frees its port, and writes its state and history files. Takes at most 5
+    /// seconds. Call [`Node::leave`] first, or peers will declare this node failed.
     pub async fn shutdown(&self) {
         self.shutdown_boxed().await
     }

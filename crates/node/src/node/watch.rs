@@ -9,11 +9,12 @@ use crate::shared::events::Events;
 use crate::shared::pause::pause_after;
 
 impl Node {
-    /// The member list as a [`tokio::sync::watch`] channel, for code that needs only the latest state. The channel is
-    /// updated whenever a member changes, and closes when the node stops. Receivers do not keep the node running, and
-    /// never slow the protocol.
+    /// The member list as a [`tokio::sync::watch`] channel, for code that needs only the latest
+    /// state. The channel is updated whenever a member changes, and closes when the node stops.
+    /// Receivers do not keep the node running, and never slow the protocol.
     ///
-    /// One update covers a burst of changes: updates are at least 20 µs per member apart, which is 2 ms for 100 members.
+    /// One update covers a burst of changes: updates are at least 20 µs per member apart, which is
+    /// 2 ms for 100 members.
     pub fn watch(&self) -> watch::Receiver<Members> {
         let (sender, receiver) = watch::channel(self.members());
         self.spawn(follow(self.events(), sender));

@@ -20,8 +20,8 @@ use crate::node::Node;
 use crate::shared::Shared;
 use crate::task::boxed;
 
-/// The doubt is read this often while the contact's deadline has passed. If the deadline passes just
-/// as the driver moves it, no event follows.
+/// The doubt is read this often while the contact's deadline has passed. If the deadline passes
+/// just as the driver moves it, no event follows.
 const OVERDUE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The keys that a node owned at one moment. Cheap to clone. See [`Node::watch_ownership`].
@@ -57,7 +57,8 @@ pub struct OwnershipChanges {
     alone: Option<TimeAlone>,
     /// The doubt of the last item, and whether the node went on alone.
     reported: Option<(Option<Doubt>, bool)>,
-    /// At most one task, so that any executor can poll the stream. Dropping the set cancels the task.
+    /// At most one task, so that any executor can poll the stream. Dropping the set cancels the
+    /// task.
     timer: JoinSet<()>,
     has_stopped: bool,
 }
@@ -66,7 +67,8 @@ pub struct OwnershipChanges {
 #[derive(Clone, Copy)]
 struct TimeAlone {
     /// When the stream first saw the node alone. Counting from the last contact would let a process
-    /// that was paused while it had contact take every key as it wakes, before it can hear its peers.
+    /// that was paused while it had contact take every key as it wakes, before it can hear its
+    /// peers.
     since: Time,
     /// [`Shared::times_not_alone`] at that moment.
     times_not_alone: u64,
@@ -77,10 +79,11 @@ impl OwnershipChanges {
     /// interruption. The time counts from when this stream first sees that doubt. The node must be
     /// selected and serving, and gives the keys back when it has contact again.
     ///
-    /// **A network partition then gives a key two owners**, because the peers on the other side keep
-    /// their keys. Use this only for work that may run twice.
+    /// **A network partition then gives a key two owners**, because the peers on the other side
+    /// keep their keys. Use this only for work that may run twice.
     ///
-    /// This changes nothing outside the stream: the doubt stays `Alone`, and [`Node::owns`] stays false.
+    /// This changes nothing outside the stream: the doubt stays `Alone`, and [`Node::owns`] stays
+    /// false.
     #[must_use]
     pub fn go_on_alone_after(mut self, time: Duration) -> OwnershipChanges {
         self.go_on_alone_after = Some(time);
@@ -187,15 +190,16 @@ impl Node {
     /// `select`. Use the stream to start and stop the work for each key.
     ///
     /// The stream first reports the current ownership. It reports a new one whenever the
-    /// [assignment](Node::assignment) or the [doubt](Node::doubt) changes, even while the protocol task
-    /// is stalled. A slow reader gets only the latest ownership, and two items may give the node the
-    /// same keys. When the node stops, a last item owns no key. The stream does not keep the node
-    /// running.
+    /// [assignment](Node::assignment) or the [doubt](Node::doubt) changes, even while the protocol
+    /// task is stalled. A slow reader gets only the latest ownership, and two items may give the
+    /// node the same keys. When the node stops, a last item owns no key. The stream does not keep
+    /// the node running.
     ///
     /// This is not a lock. A key's next owner does not wait until this node has stopped its work.
     ///
-    /// The stream uses the timers of the runtime that started the node, and may report nothing while
-    /// that runtime is blocked. Other threads should also check [`Node::owns`] before each unit of work.
+    /// The stream uses the timers of the runtime that started the node, and may report nothing
+    /// while that runtime is blocked. Other threads should also check [`Node::owns`] before each
+    /// unit of work.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

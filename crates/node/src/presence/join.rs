@@ -13,7 +13,8 @@ const LOG_TARGET: &str = "headcount::join_attempts";
 /// What the settings say about the join.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JoinPlan {
-    /// The seeds other than this node's first address, if all are IP addresses and no source can add more.
+    /// The seeds other than this node's first address, if all are IP addresses and no source can
+    /// add more.
     pub(crate) fixed_seeds: Option<Vec<SocketAddr>>,
     /// See [`Builder::bootstrap_expect`](crate::Builder::bootstrap_expect).
     pub(crate) bootstrap_expect: usize,

@@ -1,7 +1,8 @@
 //! The peers that a node remembers, and the fate of each.
 //!
-//! The engine's table cannot serve as this list: a node drops its records after a long isolation, and after a graceful
-//! restart, it knows its peers only as seeds. During contact, the list has only the peers of the state file.
+//! The engine's table cannot serve as this list: a node drops its records after a long isolation,
+//! and after a graceful restart, it knows its peers only as seeds. During contact, the list has
+//! only the peers of the state file.
 
 use std::cell::LazyCell;
 use std::cmp::Reverse;
@@ -20,7 +21,8 @@ use crate::presence::saved::SavedPeer;
 /// The state file has at most this many live peers, and as many others.
 const SAVED_MAX: usize = 64;
 
-/// A peer that is gone stays in the list for at least this time, so that readers can learn of its end.
+/// A peer that is gone stays in the list for at least this time, so that readers can learn of its
+/// end.
 const GONE_TIME: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,13 +81,14 @@ impl Fate {
 pub(super) struct Peer {
     pub(super) saved: SavedPeer,
     pub(super) fate: Fate,
-    /// The peer was in the state file at the start. It stays a seed until an operator forgets it through this node, because
-    /// it may return without seeds of its own, even after a leave.
+    /// The peer was in the state file at the start. It stays a seed until an operator forgets it
+    /// through this node, because it may return without seeds of its own, even after a leave.
     pub(super) is_seed: bool,
 }
 
 impl Peer {
-    /// The fate that follows from the peer's address if it is live, and otherwise from the sign of its end.
+    /// The fate that follows from the peer's address if it is live, and otherwise from the sign of
+    /// its end.
     fn next_fate(
         &self,
         now: Time,
@@ -290,7 +293,8 @@ impl Peers {
         seeds.iter().map(|seed| (seed.id(), seed.version())).collect()
     }
 
-    /// Chooses the peers for the state file: a sample of the live hosts, and then the latest losses, the dead last.
+    /// Chooses the peers for the state file: a sample of the live hosts, and then the latest
+    /// losses, the dead last.
     pub(super) fn choose(
         &self,
         members: &Members,
@@ -317,7 +321,8 @@ impl Peers {
         sample(&live).chain(absent).collect()
     }
 
-    /// Follows the peers that the state file has from now on, and drops the others unless a reader needs them.
+    /// Follows the peers that the state file has from now on, and drops the others unless a reader
+    /// needs them.
     pub(super) fn keep(&mut self, now: Time, saved: &[SavedPeer], contact: Contact) {
         let saved_keys = sorted_distinct(saved.iter().map(key));
         let is_needed = |fate: Fate| match fate {

@@ -1,7 +1,8 @@
 //! Tells a crashed peer from a rejecting firewall, by the streams of fast crash detection (wills).
 //!
-//! Both refuse connections, but only the peer's host can close a stream in order. So a stream stays open after the engine's
-//! verdict, until the next ack of any host: a process that hangs may be killed later.
+//! Both refuse connections, but only the peer's host can close a stream in order. So a stream stays
+//! open after the engine's verdict, until the next ack of any host: a process that hangs may be
+//! killed later.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use super::peers::Peers;
 /// A new peer gives its will within this many periods.
 const WILL_PERIODS: u32 = 2;
 
-/// Ports are probed for this long after the end of the contact or of a will. The engine's slow retries then take over.
+/// Ports are probed for this long after the end of the contact or of a will. The engine's slow
+/// retries then take over.
 const PROBE_TIME: Duration = Duration::from_secs(120);
 
 #[derive(Debug)]
@@ -106,7 +108,8 @@ impl Refusals {
         move |id| has_closed(id).unwrap_or(without_will)
     }
 
-    /// Whether to probe the ports of failed peers. Without wills, a probe would only get a firewall's refusal sooner.
+    /// Whether to probe the ports of failed peers. Without wills, a probe would only get a
+    /// firewall's refusal sooner.
     pub(super) fn needs_probes(&self, now: Time, engine: &Engine, contact: Contact) -> bool {
         let Contact::Ended { began, at } = contact else { return false };
         let latest_end = self.wills.values().filter_map(|will| will.ended).fold(at, Time::max);

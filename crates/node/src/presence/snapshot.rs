@@ -1,4 +1,5 @@
-//! What the readers of a node's presence see: its handles, the seed resolver, the store and the problems.
+//! What the readers of a node's presence see: its handles, the seed resolver, the store and the
+//! problems.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,7 +46,8 @@ impl Snapshot {
         self.contact != Contact::Never
     }
 
-    /// The peers for which the node is alone. A restarted node also misses the peers that refuse it, as a firewall may.
+    /// The peers for which the node is alone. A restarted node also misses the peers that refuse
+    /// it, as a firewall may.
     pub(crate) fn missed_peers(&self) -> Vec<&SavedPeer> {
         let is_alone = matches!(self.doubt(), Some(Doubt::Alone { .. }));
         let is_lone_founder = self.is_founder && !self.has_met_peer();

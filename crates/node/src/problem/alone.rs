@@ -1,4 +1,5 @@
-//! The problem of a node that misses its peers: which peers are silent, and how an operator removes them.
+//! The problem of a node that misses its peers: which peers are silent, and how an operator removes
+//! them.
 
 use headcount_state::sort::sorted_distinct;
 use headcount_swim::{Member, Members};

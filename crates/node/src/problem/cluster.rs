@@ -12,8 +12,9 @@ use headcount_swim::{ClusterHealth, HealthLevel, Member};
 use crate::listing::Listing;
 use crate::problem::Problem;
 
-/// The remedy for a member that has fallen silent together with others. If both sides of a partition forgot each
-/// other's members, both would be healthy, and nothing would report the split any more.
+/// The remedy for a member that has fallen silent together with others. If both sides of a
+/// partition forgot each other's members, both would be healthy, and nothing would report the split
+/// any more.
 pub(crate) const SILENT_TOGETHER: &str = "several members fell silent together, so check for a network partition \
                                           first; if they are really dead, restart them or run `headcount forget --all-down`";
 
@@ -23,7 +24,8 @@ const VERDICT_GAP_MAX: u32 = 4;
 /// A message names at most this many zones.
 const ZONES_MAX: usize = 3;
 
-/// A likely partition, as the node at `address` sees it. `lost_together` of the missing members fell silent together.
+/// A likely partition, as the node at `address` sees it. `lost_together` of the missing members
+/// fell silent together.
 pub(super) fn of_partition(
     health: &ClusterHealth,
     lost_together: usize,
@@ -68,8 +70,9 @@ fn lost_zones(listing: &Listing) -> Vec<&str> {
     zones.into_iter().collect()
 }
 
-/// Whether a failed member may be behind a partition that has silenced at least two hosts. Unlike the problem `cut_off`, this
-/// also holds for a small part of the cluster, and at a node that has started since.
+/// Whether a failed member may be behind a partition that has silenced at least two hosts. Unlike
+/// the problem `cut_off`, this also holds for a small part of the cluster, and at a node that has
+/// started since.
 pub(super) fn fell_silent_with_others(
     member: &Member,
     listing: &Listing,
@@ -82,8 +85,8 @@ pub(super) fn fell_silent_with_others(
 
 /// No live member serves, or is about to.
 ///
-/// A minority stays quiet while a missing server may still run. If the servers are really dead, all survivors have a
-/// critical health level, which raises its own alert.
+/// A minority stays quiet while a missing server may still run. If the servers are really dead, all
+/// survivors have a critical health level, which raises its own alert.
 pub(super) fn of_serving(health: &ClusterHealth, listing: &Listing) -> Option<Problem> {
     let Listing { recorded: members, missing, .. } = listing;
     let mut draining = 0;

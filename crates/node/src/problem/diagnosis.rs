@@ -24,8 +24,8 @@ const MEMBERS_MAX: usize = 16;
 /// Fewer lost pings do not show that a link keeps losing packets.
 const LOST_PINGS_MIN: f32 = 3.0;
 
-/// Names that have quotes or blanks around them, probably by accident. They stay as they are, because other members
-/// know them so.
+/// Names that have quotes or blanks around them, probably by accident. They stay as they are,
+/// because other members know them so.
 pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
     let names = [("cluster", cluster, "all members"), ("member", member, "it")];
     let quoted = names.into_iter().filter(|(_, name, _)| text::clean(name) != *name);
@@ -312,7 +312,8 @@ impl Diagnosis<'_> {
         Some(problem.about(member.name()))
     }
 
-    /// Members that failed so long ago that their records are gone: either the replaced ones or the others.
+    /// Members that failed so long ago that their records are gone: either the replaced ones or the
+    /// others.
     fn of_missing(&self, are_replaced: bool, at: &ByAddress<'_>) -> impl Iterator<Item = Problem> {
         let missing = &self.listing.missing;
         let gone = self.listing.expired();
@@ -377,7 +378,8 @@ impl Diagnosis<'_> {
     }
 }
 
-/// `None` if the figures show no lasting loss. They start afresh when a slow link recovers, while its loss score stays.
+/// `None` if the figures show no lasting loss. They start afresh when a slow link recovers, while
+/// its loss score stays.
 fn describe_loss(LinkCondition { loss, samples, .. }: LinkCondition) -> Option<String> {
     let lost = (loss * samples as f32).round();
     (lost >= LOST_PINGS_MIN).then(|| {
@@ -426,8 +428,8 @@ fn of_quorum(quorum: &Quorum) -> Option<Problem> {
     Some(Problem::public(ProblemKind::NoQuorum, message, remedy))
 }
 
-/// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The other parts are queues,
-/// which empty by themselves.
+/// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The
+/// other parts are queues, which empty by themselves.
 fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
     (name == "records" && len * 10 >= bound.saturating_mul(7)).then(|| {
         let message = format!("the member table holds {len} of at most {bound} records");

@@ -2,7 +2,8 @@
 
 macro_rules! kinds {
     ($($kind:ident => $name:literal,)*) => {
-        /// A value of [`Problem::KINDS`](super::Problem::KINDS), for the crates of this workspace. It is no stable interface.
+        /// A value of [`Problem::KINDS`](super::Problem::KINDS), for the crates of this workspace.
+        /// It is no stable interface.
         #[doc(hidden)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]

@@ -13,7 +13,8 @@ use crate::text::DEFAULT_PORT;
 use crate::transport::cause::Cause;
 use crate::transport::connection::KeyMismatch;
 
-/// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the seed itself.
+/// The remedies with which the text of a [`SeedError`] may end. Some of these texts come from the
+/// seed itself.
 const ENDINGS: [&str; 8] = [
     "check the address, or start the seed",
     "use another member as a seed",
@@ -48,8 +49,8 @@ pub(crate) struct SeedProblems {
 }
 
 impl SeedProblems {
-    /// A node that has joined needs no seed that answers. A wrong name matters at its next start. `reported` has the
-    /// errors of the sources.
+    /// A node that has joined needs no seed that answers. A wrong name matters at its next start.
+    /// `reported` has the errors of the sources.
     pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
         let is_empty =
             self.none_listed && reported.iter().all(|it| !it.is(ProblemKind::SeedSource));
@@ -84,8 +85,8 @@ impl SeedProblems {
         self.loopback.filter(|_| matches!(error, SeedError::Unreachable(_)) && !is_on_this_host())
     }
 
-    /// The problem of one seed. The original text of a seed is not available, so any seed on the default port may lack
-    /// its port.
+    /// The problem of one seed. The original text of a seed is not available, so any seed on the
+    /// default port may lack its port.
     pub(crate) fn of_seed(
         &self,
         seed: SocketAddr,
@@ -138,8 +139,8 @@ fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Pr
     problem.without_secrets().about(seed)
 }
 
-/// The IPv6 address whose last group may have been taken for the port of this seed. The seed's original text is not
-/// available, because tickets and flags store the parsed form.
+/// The IPv6 address whose last group may have been taken for the port of this seed. The seed's
+/// original text is not available, because tickets and flags store the parsed form.
 fn other_reading(seed: SocketAddr) -> Option<Ipv6Addr> {
     format!("{}:{}", seed.ip(), seed.port()).parse().ok().filter(|_| seed.port() != DEFAULT_PORT)
 }
@@ -203,7 +204,8 @@ pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
     Problem::new(ProblemKind::SeedUnresolved, format!("the seed {message}"), remedy)
 }
 
-/// Whether a name has the form `_service._tcp.domain`, or a prefix with which other programs ask for SRV records.
+/// Whether a name has the form `_service._tcp.domain`, or a prefix with which other programs ask
+/// for SRV records.
 fn is_srv(host: &str) -> bool {
     let protocol = host.strip_prefix('_').and_then(|rest| rest.split('.').nth(1));
     matches!(protocol, Some("_tcp" | "_udp"))

@@ -1,11 +1,12 @@
 //! Admission control: decides which requests may be in flight at once.
 //!
-//! The requests of one service, one peer and one nesting depth form a *lane*. The more slots a lane, its service and
-//! its peer already hold, the more must be free before the lane *has room* for another request. So stuck handlers and
-//! dead members leave slots for healthy lanes. Network switches divide their buffers in the same way ("dynamic
-//! thresholds").
+//! The requests of one service, one peer and one nesting depth form a *lane*. The more slots a
+//! lane, its service and its peer already hold, the more must be free before the lane *has room*
+//! for another request. So stuck handlers and dead members leave slots for healthy lanes. Network
+//! switches divide their buffers in the same way ("dynamic thresholds").
 //!
-//! A large request takes several slots. It is admitted like a small one, so that small ones cannot starve it.
+//! A large request takes several slots. It is admitted like a small one, so that small ones cannot
+//! starve it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,19 +20,19 @@ use crate::rpc::answer_times::AnswerTimes;
 use crate::rpc::backlog::Backlog;
 use crate::rpc::progress::{Progress, Stage};
 
-/// A request gets a slot while its [`load`] is below this multiple of the free slots. So one lane gets up to 2/3 of the
-/// slots, and one service or peer up to 8/9.
+/// A request gets a slot while its [`load`] is below this multiple of the free slots. So one lane
+/// gets up to 2/3 of the slots, and one service or peer up to 8/9.
 const LOAD_PER_FREE_SLOT: usize = 8;
 
-/// Each level of nested calls has this many slots more than the level above it. So the innermost calls always make
-/// progress, and handlers that call each other do not deadlock.
+/// Each level of nested calls has this many slots more than the level above it. So the innermost
+/// calls always make progress, and handlers that call each other do not deadlock.
 const SLOTS_PER_DEPTH: usize = 4;
 
 /// Deeper levels get no further slots.
 const DEPTH_MAX: u8 = 8;
 
-/// Once this many requests of a lane are on new connections, further requests take turns to dial. A burst of quick
-/// calls then reuses the first connections, which saves handshakes.
+/// Once this many requests of a lane are on new connections, further requests take turns to dial. A
+/// burst of quick calls then reuses the first connections, which saves handshakes.
 const DIALS_AT_ONCE: usize = 2;
 
 /// `None` stands for all callers that do not give their name.
@@ -104,7 +105,8 @@ struct LaneState {
 }
 
 impl LaneState {
-    /// The oldest waiting request that is not stale. If all are stale, the newest, which has the best chance.
+    /// The oldest waiting request that is not stale. If all are stale, the newest, which has the
+    /// best chance.
     fn next_waiting(&self) -> Option<Arrival> {
         let oldest = *self.waiting.keys().next()?;
         let Some(stale) = self.backlog.stale_ages(|| self.times.usual()) else {
@@ -156,7 +158,8 @@ impl Slots {
         self.with_lane(lane, |lane| lane.backlog.record_loss(age, had_room));
     }
 
-    /// Accesses a lane more cheaply than [`State::change_lane`]. `access` must not change `held` or `waiting`.
+    /// Accesses a lane more cheaply than [`State::change_lane`]. `access` must not change `held` or
+    /// `waiting`.
     fn with_lane<R>(&self, lane: &Lane, access: impl FnOnce(&mut LaneState) -> R) -> R {
         let mut state = self.lock();
         let service = state.services.get_mut(&(lane.depth, Arc::clone(&lane.service)));
@@ -196,7 +199,8 @@ impl Slot {
         self.with_lane(|lane| lane.held)
     }
 
-    /// Records whether the request has timed out, and how long its answer took if a handler gave one.
+    /// Records whether the request has timed out, and how long its answer took if a handler gave
+    /// one.
     pub(crate) fn record_end(&self, is_stuck: bool, answer_time: Option<Duration>) {
         self.with_lane(|lane| {
             lane.is_stuck = is_stuck;
@@ -219,8 +223,8 @@ impl Slot {
         self.with_lane(|lane| read(&lane.progress[stage as usize]))
     }
 
-    /// The time that a request must have left to be sent. Zero without overload. Also zero if the lane is stuck, because
-    /// only a request that is sent can show that the lane has recovered.
+    /// The time that a request must have left to be sent. Zero without overload. Also zero if the
+    /// lane is stuck, because only a request that is sent can show that the lane has recovered.
     pub(crate) fn required_time(&self, needs_connection: bool) -> Duration {
         self.with_lane(|lane| match lane.backlog.is_overloaded() && !lane.is_stuck {
             true => lane.times.least(needs_connection),
@@ -248,9 +252,9 @@ impl Slot {
         self.with_lane(|lane| lane.is_stuck)
     }
 
-    /// Returns a permit to open a connection, to be held until the reply. Beyond [`DIALS_AT_ONCE`] permits, a request
-    /// gets one only if its lane has not dialed since `last_try`. So dialing slows down when handshakes keep the
-    /// runtime busy.
+    /// Returns a permit to open a connection, to be held until the reply. Beyond [`DIALS_AT_ONCE`]
+    /// permits, a request gets one only if its lane has not dialed since `last_try`. So dialing
+    /// slows down when handshakes keep the runtime busy.
     pub(crate) fn try_dial(&self, last_try: Option<Instant>, now: Instant) -> Option<Arc<()>> {
         self.with_lane(|lane| {
             if last_try < lane.last_dial && Arc::strong_count(&lane.dials) > DIALS_AT_ONCE {
@@ -261,8 +265,9 @@ impl Slot {
         })
     }
 
-    /// When the lane last sent a paced request: a retry after a refusal, or a queued request of a stuck lane. Paced
-    /// requests queue for this lock instead of reserving a time, so a cancelled request delays no other.
+    /// When the lane last sent a paced request: a retry after a refusal, or a queued request of a
+    /// stuck lane. Paced requests queue for this lock instead of reserving a time, so a cancelled
+    /// request delays no other.
     pub(crate) fn last_retry(&self, now: Instant) -> Arc<AsyncMutex<Instant>> {
         self.with_lane(|lane| {
             Arc::clone(lane.last_retry.get_or_insert_with(|| Arc::new(AsyncMutex::new(now))))
@@ -282,8 +287,8 @@ impl Drop for Slot {
 impl State {
     fn load_limit(&self, depth: u8) -> usize {
         let size = self.size + SLOTS_PER_DEPTH * usize::from(depth.min(DEPTH_MAX));
-        // A large request can take more slots than were free. Its nested calls must still run, so a depth that holds no
-        // slot may admit one request.
+        // A large request can take more slots than were free. Its nested calls must still run, so a
+        // depth that holds no slot may admit one request.
         let is_unused = || {
             self.held_by_peer.range((depth, None)..).next().is_none_or(|((at, _), _)| *at != depth)
         };
@@ -334,9 +339,9 @@ impl State {
         }
     }
 
-    /// Of the lanes with room, the lane whose first request has waited longest. Unless its whole service is at the
-    /// limit, a lane lacks room only if its peer holds slots. So the number of slots bounds the lanes that the search
-    /// skips in a service, however many are waiting.
+    /// Of the lanes with room, the lane whose first request has waited longest. Unless its whole
+    /// service is at the limit, a lane lacks room only if its peer holds slots. So the number of
+    /// slots bounds the lanes that the search skips in a service, however many are waiting.
     fn oldest_with_room(&self) -> Option<Lane> {
         let candidates = self.services.iter().filter_map(|((depth, name), service)| {
             if load(0, service.held, 0) >= self.load_limit(*depth) {
@@ -350,8 +355,8 @@ impl State {
         Some(Lane { service: Arc::clone(service), peer, depth })
     }
 
-    /// Applies `change` to a lane, and updates its service's `held` and `first_waiting`. Removes the lane and the
-    /// service once they are unused.
+    /// Applies `change` to a lane, and updates its service's `held` and `first_waiting`. Removes
+    /// the lane and the service once they are unused.
     fn change_lane<R>(&mut self, lane: &Lane, change: impl FnOnce(&mut LaneState) -> R) -> R {
         let key = (lane.depth, Arc::clone(&lane.service));
         let service = self.services.entry(key.clone()).or_default();

@@ -1,4 +1,5 @@
-//! How long the requests of a lane have taken. This matters only while the lane is [overloaded](super::backlog).
+//! How long the requests of a lane have taken. This matters only while the lane is
+//! [overloaded](super::backlog).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,8 +15,8 @@ pub(crate) struct AnswerTimes {
     recent: VecDeque<Duration>,
     fastest: Option<Duration>,
     first_answer: Option<Instant>,
-    /// Whether a request that was sent after the first answer has been answered. Until then, a single stall may have
-    /// inflated every sample.
+    /// Whether a request that was sent after the first answer has been answered. Until then, a
+    /// single stall may have inflated every sample.
     has_second_round: bool,
     /// The shortest time in which a connection has opened.
     connect: Option<Duration>,
@@ -35,15 +36,16 @@ impl AnswerTimes {
         self.connect = Some(self.connect.map_or(time, |shortest| shortest.min(time)));
     }
 
-    /// The 90th percentile of the recent answer times, or zero. A stall inflates it, so use it to order requests, never
-    /// to reject them.
+    /// The 90th percentile of the recent answer times, or zero. A stall inflates it, so use it to
+    /// order requests, never to reject them.
     pub(crate) fn usual(&self) -> Duration {
         let mut times = Vec::from(self.recent.clone());
         times.sort_unstable();
         times.get(times.len() * 9 / 10).copied().unwrap_or_default()
     }
 
-    /// The fastest answer time, plus the fastest connect time if needed and a margin for jitter. Zero if unknown.
+    /// The fastest answer time, plus the fastest connect time if needed and a margin for jitter.
+    /// Zero if unknown.
     pub(crate) fn least(&self, needs_connection: bool) -> Duration {
         let Some(answer) = self.fastest.filter(|_| self.has_second_round) else {
             return Duration::ZERO;

@@ -26,8 +26,8 @@ pub(crate) struct Attempt {
     claim: Claim,
 }
 
-/// Settles the race between the connection, which sends a request, and the caller, which may withdraw it. The first to
-/// take the claim wins.
+/// Settles the race between the connection, which sends a request, and the caller, which may
+/// withdraw it. The first to take the claim wins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claim(Arc<AtomicBool>);
 
@@ -46,7 +46,8 @@ impl Attempt {
         (Attempt { request, slot, reply, is_ping: false, claim: claim.clone() }, claim, answer)
     }
 
-    /// Claims the request for sending. Returns false if the caller has given up, in which case it must not be sent.
+    /// Claims the request for sending. Returns false if the caller has given up, in which case it
+    /// must not be sent.
     pub(crate) fn claim(&self) -> bool {
         !self.reply.is_closed() && self.claim.take()
     }

@@ -1,21 +1,23 @@
-//! Detects from lost calls that a lane is overloaded, and decides which waiting calls are then stale.
+//! Detects from lost calls that a lane is overloaded, and decides which waiting calls are then
+//! stale.
 //!
-//! A call is *lost* if it had to wait for capacity, and then expired or was cancelled. Under overload, a FIFO queue
-//! sends each call just before its caller gives up, so that all calls are lost. A call is *stale* if its caller will
-//! probably give up before the answer arrives.
+//! A call is *lost* if it had to wait for capacity, and then expired or was cancelled. Under
+//! overload, a FIFO queue sends each call just before its caller gives up, so that all calls are
+//! lost. A call is *stale* if its caller will probably give up before the answer arrives.
 //!
 //! ```text
 //!   age   0 ── fresh ──┬────────────── stale ──────────────┬── patient ──>
 //!                      └ an answer time ┴ callers give up ─┘
 //! ```
-//! Stale calls are served last, and all other calls in FIFO order. LIFO would starve callers with long deadlines, and a
-//! fixed number of workers would never stop losing calls.
+//! Stale calls are served last, and all other calls in FIFO order. LIFO would starve callers with
+//! long deadlines, and a fixed number of workers would never stop losing calls.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-/// This many answers offset one lost call, so that occasional cancellations do not count as overload.
+/// This many answers offset one lost call, so that occasional cancellations do not count as
+/// overload.
 const ANSWERS_PER_LOSS: usize = 16;
 
 /// Overload begins when the debt equals this many losses, and ends when the debt is zero.
@@ -34,8 +36,8 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// Records a lost call. Only calls that were admitted (`had_room`) can start an overload: FIFO order is harmless
-    /// unless it wastes slots.
+    /// Records a lost call. Only calls that were admitted (`had_room`) can start an overload: FIFO
+    /// order is harmless unless it wastes slots.
     pub(crate) fn record_loss(&mut self, age: Duration, had_room: bool) {
         if !had_room && !self.is_overloaded {
             return;
@@ -59,7 +61,8 @@ impl Backlog {
         self.is_overloaded
     }
 
-    /// The ages at which a call that takes `answer_time` would probably be lost. `None` without overload.
+    /// The ages at which a call that takes `answer_time` would probably be lost. `None` without
+    /// overload.
     pub(crate) fn stale_ages(
         &self,
         answer_time: impl FnOnce() -> Duration,

@@ -1,7 +1,8 @@
-//! Divides a node's connections for requests among classes of traffic, so that no class can starve another.
+//! Divides a node's connections for requests among classes of traffic, so that no class can starve
+//! another.
 //!
-//! Membership has streams of its own. The application's connections are sized to leave room for everything else under a
-//! limit of 1,024 open files.
+//! Membership has streams of its own. The application's connections are sized to leave room for
+//! everything else under a limit of 1,024 open files.
 
 use std::ops::Index;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +16,8 @@ use crate::stats::CallStats;
 /// The name of the voters' service, in the agent and in all examples of every release.
 const VOTER_SERVICE: &str = "arbiter";
 
-/// An application call takes one slot per this many bytes of its body, so that the slots also bound memory.
+/// An application call takes one slot per this many bytes of its body, so that the slots also bound
+/// memory.
 const SLOT_BYTES: usize = 256 << 10;
 
 /// A traffic class. Each class has its own slots and connections.
@@ -25,8 +27,8 @@ pub(crate) enum Class {
     Application,
     /// Calls to voters.
     Leases,
-    /// Store requests, and incoming calls from other voters. Candidates' calls depend on the calls between voters, so
-    /// the two must not compete for slots.
+    /// Store requests, and incoming calls from other voters. Candidates' calls depend on the calls
+    /// between voters, so the two must not compete for slots.
     Internal,
 }
 
@@ -35,7 +37,8 @@ impl Class {
         if service == VOTER_SERVICE { Class::Leases } else { Class::Application }
     }
 
-    /// The limit on requests in flight in each direction, excluding the extra slots for nested calls.
+    /// The limit on requests in flight in each direction, excluding the extra slots for nested
+    /// calls.
     pub(crate) fn slots(self) -> usize {
         match self {
             Class::Application => 192,
@@ -132,13 +135,15 @@ impl Overload {
         });
     }
 
-    /// Counts and reports an outgoing request that was shed, or that ended while it waited for capacity.
+    /// Counts and reports an outgoing request that was shed, or that ended while it waited for
+    /// capacity.
     pub(crate) fn gave_up(&self, member: &str, service: &str) {
         self.overloaded.fetch_add(1, Ordering::Relaxed);
         self.waits_long(member, service);
     }
 
-    /// Counts the refusal of a banned caller. Reports no problem, because the caller reports its own eviction.
+    /// Counts the refusal of a banned caller. Reports no problem, because the caller reports its
+    /// own eviction.
     pub(crate) fn refused_banned(&self) {
         self.banned.fetch_add(1, Ordering::Relaxed);
     }
@@ -148,8 +153,8 @@ impl Overload {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Records the refusal of an incoming request for lack of capacity. `service` is `None` if the request was not
-    /// read.
+    /// Records the refusal of an incoming request for lack of capacity. `service` is `None` if the
+    /// request was not read.
     pub(crate) fn refused(&self, service: Option<&str>) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let mut fault = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,5 @@
-//! Sends this node's requests to other members: waits for a slot, chooses a connection, and retries where that is safe.
+//! Sends this node's requests to other members: waits for a slot, chooses a connection, and retries
+//! where that is safe.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(5);
 
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
-/// The minimum interval, per lane, between retries of refused requests, and between queued requests of a stuck lane.
+/// The minimum interval, per lane, between retries of refused requests, and between queued requests
+/// of a stuck lane.
 const RETRY_SPACING: Duration = Duration::from_millis(10);
 
 /// The polling interval of a call that waits for a pooled connection, or for its turn to dial.
@@ -45,8 +47,8 @@ const LONG_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct Delivery {
     /// The request is idempotent, so it may be retried even if it may already have run.
     pub(crate) is_repeatable: bool,
-    /// The time limit for the whole request, including queueing and retries. Without it, the request waits for capacity
-    /// for up to [`Requester::handler_time`].
+    /// The time limit for the whole request, including queueing and retries. Without it, the
+    /// request waits for capacity for up to [`Requester::handler_time`].
     pub(crate) deadline: Option<Duration>,
     /// Set for a request of the store, whose timeout is extended while this meter shows progress.
     pub(crate) transfer: Option<Meter>,
@@ -69,7 +71,8 @@ pub(crate) struct Requester {
     runtime: Handle,
 }
 
-/// The state of one request across its attempts. Dropping it while it waits for capacity counts as overload.
+/// The state of one request across its attempts. Dropping it while it waits for capacity counts as
+/// overload.
 struct Pending<'a> {
     requester: &'a Requester,
     member: &'a str,
@@ -84,7 +87,8 @@ struct Pending<'a> {
     transfer: Option<Meter>,
     has_waited: bool,
     is_waiting: bool,
-    /// The last wait has not completed. A request that is dropped in this state has expired or was cancelled.
+    /// The last wait has not completed. A request that is dropped in this state has expired or was
+    /// cancelled.
     is_unfinished: bool,
     /// The request was shed because too little time was left. It counts as lost at the age `limit`.
     is_shed: bool,
@@ -193,16 +197,16 @@ impl Requester {
         let mut slot = self.slots[class].request(lane, class.weight(&request), pending.start);
         if !slot.is_granted() {
             pending.wait_for_room(slot.granted()).await?;
-            // Stuck calls time out together. Pace the calls that take over their slots, because a burst of handshakes
-            // would delay other services.
+            // Stuck calls time out together. Pace the calls that take over their slots, because a
+            // burst of handshakes would delay other services.
             if slot.is_stuck() {
                 let mut has_turn = false;
                 let turn = async {
                     self.retry_turn(&slot).await;
                     has_turn = true;
                 };
-                // In a long queue, each request gets its turn at its deadline. It must still open a connection, or the
-                // lane would never notice that the member is back.
+                // In a long queue, each request gets its turn at its deadline. It must still open a
+                // connection, or the lane would never notice that the member is back.
                 match pending.wait_for_room(turn).await {
                     Err(error) if !has_turn => return Err(error),
                     _ => pending.is_waiting = false,
@@ -274,8 +278,8 @@ impl Requester {
         *last = self.now();
     }
 
-    /// Looks up a member. Fails if it is dead and a live member has taken its address, because older releases do not
-    /// check the recipient of a request.
+    /// Looks up a member. Fails if it is dead and a live member has taken its address, because
+    /// older releases do not check the recipient of a request.
     fn find(&self, name: &str) -> Result<Member, CallError> {
         let member = self.shared.member(name);
         let member = member.ok_or_else(|| NodeError::UnknownMember(name.to_owned()))?;
@@ -327,8 +331,8 @@ impl Pending<'_> {
         }
     }
 
-    /// Waits until a refused request may be sent again. A stale request gives up its turns for as long as the member
-    /// keeps refusing other requests, which have a better chance.
+    /// Waits until a refused request may be sent again. A stale request gives up its turns for as
+    /// long as the member keeps refusing other requests, which have a better chance.
     async fn wait_to_repeat(&mut self, slot: &Slot) -> Result<(), CallError> {
         let mut refusals_at_last_turn = None;
         loop {
@@ -342,7 +346,8 @@ impl Pending<'_> {
         }
     }
 
-    /// Under overload, sheds a request that has waited for so long that even the fastest answer would come too late.
+    /// Under overload, sheds a request that has waited for so long that even the fastest answer
+    /// would come too late.
     fn check_time_left(&mut self, slot: &Slot, needs_connection: bool) -> Result<(), CallError> {
         if !self.has_waited {
             return Ok(());
@@ -374,8 +379,9 @@ impl Pending<'_> {
         let to = Destination { address: member.address(), instance: member.life().instance, class };
         let new_attempt = || Attempt::new(request.clone(), Arc::clone(slot));
 
-        // A stuck lane bypasses the pool, because a timeout closes a connection that healthy calls could use. So does a
-        // call to a dead member, because a new connection to a dead host fails sooner than a pooled connection.
+        // A stuck lane bypasses the pool, because a timeout closes a connection that healthy calls
+        // could use. So does a call to a dead member, because a new connection to a dead host fails
+        // sooner than a pooled connection.
         let may_reuse = is_call && !slot.is_stuck() && member.is_live();
         // A frozen node sends nothing: its driver opens no connection.
         #[cfg(feature = "testing")]
@@ -400,7 +406,8 @@ impl Pending<'_> {
                 break None;
             }
 
-            // Shed before waiting to dial, or the slots would fill with requests that have no time for a handshake.
+            // Shed before waiting to dial, or the slots would fill with requests that have no time
+            // for a handshake.
             self.check_time_left(slot, true)?;
             let now = self.requester.now();
             let dial = slot.try_dial(last_try.replace(now), now);

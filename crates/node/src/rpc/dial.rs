@@ -12,12 +12,12 @@ use crate::rpc::pool::Destination;
 use crate::rpc::request::PING_SERVICE;
 use crate::transport::meter::Meter;
 
-/// At most this many connections to one member are replaced at once. Connections from one burst expire together, and
-/// replacing them all would take the slots that calls need.
+/// At most this many connections to one member are replaced at once. Connections from one burst
+/// expire together, and replacing them all would take the slots that calls need.
 const SUCCESSORS_MAX: usize = 16;
 
-/// At most this many connections to one member stay idle for callers whose deadlines are too short for a handshake.
-/// With a single idle connection, their concurrent calls would fail.
+/// At most this many connections to one member stay idle for callers whose deadlines are too short
+/// for a handshake. With a single idle connection, their concurrent calls would fail.
 const IDLE_FOR_IMPATIENT_MAX: usize = 8;
 
 /// A request that needs a new connection.
@@ -25,8 +25,8 @@ const IDLE_FOR_IMPATIENT_MAX: usize = 8;
 pub(crate) struct Dial {
     pub(crate) to: Destination,
     pub(crate) attempt: Attempt,
-    /// Set for calls, whose connections are pooled. Other requests are rare and are answered at once, so their timeouts
-    /// indicate a network fault.
+    /// Set for calls, whose connections are pooled. Other requests are rare and are answered at
+    /// once, so their timeouts indicate a network fault.
     pub(crate) keep_alive: Option<KeepAlive>,
     /// Set for a transfer, whose timeout is extended while this meter shows progress.
     pub(crate) transfer: Option<Meter>,
@@ -42,9 +42,11 @@ pub(crate) struct KeepAlive {
     pub(crate) dials: mpsc::WeakUnboundedSender<Dial>,
     /// Notified once this connection is ready, to close the connection that it replaces.
     pub(crate) predecessor: Option<Arc<Notify>>,
-    /// The caller that opened this connection gave up before the first reply. Successors inherit this flag.
+    /// The caller that opened this connection gave up before the first reply. Successors inherit
+    /// this flag.
     pub(crate) has_impatient_callers: bool,
-    /// This node's share of the peer's limit on idle connections: half of that limit, divided by the cluster size.
+    /// This node's share of the peer's limit on idle connections: half of that limit, divided by
+    /// the cluster size.
     pub(crate) idle_share: usize,
 }
 
@@ -58,8 +60,8 @@ impl KeepAlive {
         }
     }
 
-    /// Requests a new connection, which notifies `replaced` once it can carry calls. Returns false if no slot is
-    /// available, or the node has stopped.
+    /// Requests a new connection, which notifies `replaced` once it can carry calls. Returns false
+    /// if no slot is available, or the node has stopped.
     pub(crate) fn open_successor(&self, to: Destination, replaced: &Arc<Notify>) -> bool {
         let lane = Lane { service: PING_SERVICE.into(), peer: Some(self.member), depth: 0 };
         let slot = self.slots.try_take(lane, 1).filter(|it| it.held_by_lane() <= SUCCESSORS_MAX);

@@ -1,4 +1,5 @@
-//! Tracks the application's calls that this node is answering, so that a graceful leave can wait for them.
+//! Tracks the application's calls that this node is answering, so that a graceful leave can wait
+//! for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use tokio::time::timeout;
 
 use crate::rpc::service::CallScope;
 
-/// The wait for calls that peers began before they learned of the leave. It covers a new connection at a round-trip
-/// time of up to 100 ms.
+/// The wait for calls that peers began before they learned of the leave. It covers a new connection
+/// at a round-trip time of up to 100 ms.
 const QUIET_TIME: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -40,7 +41,8 @@ impl RunningCalls {
         RunningCall { calls: self.0.clone(), number }
     }
 
-    /// Waits for the calls that have begun so far. Returns how many had begun since the node started.
+    /// Waits for the calls that have begun so far. Returns how many had begun since the node
+    /// started.
     pub(crate) async fn finished(&self) -> u64 {
         // A handler must not wait for itself.
         let begun = self.0.borrow().begun;
@@ -54,7 +56,8 @@ impl RunningCalls {
         begun
     }
 
-    /// Waits until no call runs, and none has arrived for [`QUIET_TIME`]. Returns at once if there never was a call.
+    /// Waits until no call runs, and none has arrived for [`QUIET_TIME`]. Returns at once if there
+    /// never was a call.
     pub(crate) async fn quiet(&self) {
         let mut calls = self.0.subscribe();
         while let begun @ 1.. = self.finished().await

@@ -1,8 +1,8 @@
 //! Requests between members: framing, admission, connection pooling and services.
 //!
-//! An outgoing request starts in [`client`], and waits for a slot in its *lane* ([`admission`]). Each [`attempt`] to
-//! send it uses an idle connection from the [`pool`], or a new connection ([`dial`]). The receiver of a call runs
-//! the handler of a [`service`].
+//! An outgoing request starts in [`client`], and waits for a slot in its *lane* ([`admission`]).
+//! Each [`attempt`] to send it uses an idle connection from the [`pool`], or a new connection
+//! ([`dial`]). The receiver of a call runs the handler of a [`service`].
 
 pub(crate) mod admission;
 mod answer_times;

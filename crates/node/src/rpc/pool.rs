@@ -1,7 +1,8 @@
 //! The pool of idle outgoing connections.
 //!
-//! A flag in a reply promises that the server will read another request. Older releases do not set it, and may close a
-//! connection at any time, so their connections are reused only for idempotent requests.
+//! A flag in a reply promises that the server will read another request. Older releases do not set
+//! it, and may close a connection at any time, so their connections are reused only for idempotent
+//! requests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,22 +19,24 @@ use crate::rpc::capacity::Class;
 use crate::rpc::request::Reply;
 use crate::transport::connection::Connection;
 
-/// The age at which a caller stops reusing a connection. It bounds how long a connection outlives a removed key.
+/// The age at which a caller stops reusing a connection. It bounds how long a connection outlives a
+/// removed key.
 pub(crate) const CALLER_TIME: Duration = Duration::from_secs(30);
 
-/// A connection that gets a request at this age opens its successor, so that no caller has to wait for a handshake.
+/// A connection that gets a request at this age opens its successor, so that no caller has to wait
+/// for a handshake.
 pub(crate) const REPLACEMENT_AGE: Duration = Duration::from_secs(20);
 
-/// The age at which the server closes a connection. It exceeds [`CALLER_TIME`], so that the close does not race with a
-/// request.
+/// The age at which the server closes a connection. It exceeds [`CALLER_TIME`], so that the close
+/// does not race with a request.
 pub(crate) const ANSWERER_TIME: Duration = Duration::from_secs(60);
 
-/// The idle timeout for all but a few connections to a member. Without it, one burst would use up the idle connections
-/// that the member allows for all its callers.
+/// The idle timeout for all but a few connections to a member. Without it, one burst would use up
+/// the idle connections that the member allows for all its callers.
 const SURPLUS_TIME: Duration = Duration::from_secs(2);
 
-/// The key of the pool. It includes the instance, so that connections to a member's previous process are never reused,
-/// even if its host could not close them.
+/// The key of the pool. It includes the instance, so that connections to a member's previous
+/// process are never reused, even if its host could not close them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Destination {
     pub(crate) address: SocketAddr,
@@ -94,8 +97,9 @@ impl Kept {
 }
 
 impl Offer {
-    /// Waits for the next request. Returns `None` if the connection should close: `retired` has resolved, `room` was
-    /// notified, or more than `idle_max` connections to the destination are idle after [`SURPLUS_TIME`].
+    /// Waits for the next request. Returns `None` if the connection should close: `retired` has
+    /// resolved, `room` was notified, or more than `idle_max` connections to the destination are
+    /// idle after [`SURPLUS_TIME`].
     pub(crate) async fn next_attempt<S>(
         mut self,
         connection: &mut Connection<S>,

@@ -1,12 +1,13 @@
 //! Decides which requests may continue after their callers have given up.
 //!
-//! Finishing an abandoned request preserves its connection, which saves the next call a handshake, but it holds a slot.
-//! That is worthwhile only while the member responds. Requests to silent members and to stuck handlers would take the
-//! slots that calls to other members need.
+//! Finishing an abandoned request preserves its connection, which saves the next call a handshake,
+//! but it holds a slot. That is worthwhile only while the member responds. Requests to silent
+//! members and to stuck handlers would take the slots that calls to other members need.
 
 use std::sync::Arc;
 
-/// While a lane makes no progress at a stage, this many abandoned requests continue as probes, to detect a recovery.
+/// While a lane makes no progress at a stage, this many abandoned requests continue as probes, to
+/// detect a recovery.
 const PROBES_MAX: usize = 2;
 
 /// What a request waits for.
@@ -26,8 +27,8 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Returns a permit for an abandoned request to continue, to be held until the stage ends. `completed` is the value
-    /// of that counter when the request entered the stage.
+    /// Returns a permit for an abandoned request to continue, to be held until the stage ends.
+    /// `completed` is the value of that counter when the request entered the stage.
     pub(crate) fn try_continue(&self, completed: u64) -> Option<Arc<()>> {
         if self.completed > completed {
             return Some(Arc::default());

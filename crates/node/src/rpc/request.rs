@@ -13,14 +13,16 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::rpc::capacity::Class;
 use crate::transport::connection::{Connection, ConnectionError};
 
-/// A message is read in chunks of this size, so that a false length prefix cannot cause a large allocation.
+/// A message is read in chunks of this size, so that a false length prefix cannot cause a large
+/// allocation.
 const PART_BYTES: usize = 64 * 1024;
 
 /// Selects the length in a reply's 32-bit prefix. The other bits are flags.
 const LENGTH_MASK: u32 = !(CALL_FAILURE_BIT | STAYS_OPEN_BIT);
 
-/// A service that no member has. Servers close new connections that stay silent, so a connection without a request
-/// calls this service. The reply is an error, but promises to keep the connection open.
+/// A service that no member has. Servers close new connections that stay silent, so a connection
+/// without a request calls this service. The reply is an error, but promises to keep the connection
+/// open.
 pub(crate) const PING_SERVICE: &str = "(headcount ping)";
 
 /// Timeouts of a stream.
@@ -67,7 +69,8 @@ pub(crate) fn classify(request: &Request) -> (Class, &str) {
     }
 }
 
-/// Sends an encoded request. Returns the reply, and whether the server has promised to read another request.
+/// Sends an encoded request. Returns the reply, and whether the server has promised to read another
+/// request.
 pub(crate) async fn ask<S>(
     connection: &mut Connection<S>,
     request: &[u8],
@@ -78,7 +81,8 @@ where
     let Err(error) = connection.write_all(request).await else {
         return read_reply(connection).await;
     };
-    // An overloaded server refuses a large request and closes the connection unread, so a reply may still be there.
+    // An overloaded server refuses a large request and closes the connection unread, so a reply may
+    // still be there.
     match read_reply(connection).await {
         Ok((refused @ Reply::Refused(_), _)) => Ok((refused, false)),
         _ => Err(error),

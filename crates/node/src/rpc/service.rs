@@ -15,8 +15,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// The limit on handler tasks in the application's runtime. Admission control alone does not bound them, because a hung
-/// runtime also keeps the tasks of cancelled calls.
+/// The limit on handler tasks in the application's runtime. Admission control alone does not bound
+/// them, because a hung runtime also keeps the tasks of cancelled calls.
 const HANDLER_TASKS_MAX: usize = 1_024;
 
 type Answer = Pin<Box<dyn Future<Output = Result<Bytes, CallFailure>> + Send>>;
@@ -30,8 +30,8 @@ tokio::task_local! {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Call {
-    /// The calling member's name, or `None` if the caller runs an older release. The name is not authenticated: anyone
-    /// with the cluster's key can claim any name.
+    /// The calling member's name, or `None` if the caller runs an older release. The name is not
+    /// authenticated: anyone with the cluster's key can claim any name.
     pub caller: Option<Name>,
     /// The request payload.
     pub body: Bytes,
@@ -39,9 +39,9 @@ pub struct Call {
 }
 
 impl Call {
-    /// Returns the [`CallScope`] of this call's handler. The scope marks outgoing calls as nested, which means made on
-    /// behalf of a handler. Nested calls have a separate concurrency limit. If another task makes calls for the
-    /// handler, pass the scope to that task.
+    /// Returns the [`CallScope`] of this call's handler. The scope marks outgoing calls as nested,
+    /// which means made on behalf of a handler. Nested calls have a separate concurrency limit. If
+    /// another task makes calls for the handler, pass the scope to that task.
     pub fn scope(&self) -> CallScope {
         self.scope
     }
@@ -49,9 +49,9 @@ impl Call {
 
 /// Marks outgoing calls as nested: made on behalf of a running service handler.
 ///
-/// Nested calls have reserved capacity, to a depth of eight, so that handlers that call each other do not deadlock.
-/// Calls from the handler's own task are marked automatically. If the handler waits for another task that makes calls,
-/// pass the scope to that task:
+/// Nested calls have reserved capacity, to a depth of eight, so that handlers that call each other
+/// do not deadlock. Calls from the handler's own task are marked automatically. If the handler
+/// waits for another task that makes calls, pass the scope to that task:
 ///
 /// ```
 /// # fn serve(node: headcount::Node) {
@@ -71,8 +71,9 @@ pub struct CallScope {
 }
 
 impl CallScope {
-    /// Runs `future` and marks its RPC calls as nested, which means made on behalf of a running service handler.
-    /// Nested calls have a separate concurrency limit, which prevents deadlocks between handlers.
+    /// Runs `future` and marks its RPC calls as nested, which means made on behalf of a running
+    /// service handler. Nested calls have a separate concurrency limit, which prevents deadlocks
+    /// between handlers.
     pub fn run<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
         SCOPE.scope(self, future)
     }
@@ -107,7 +108,8 @@ pub(crate) struct Services {
     tasks: Arc<Semaphore>,
 }
 
-/// Drops all handlers when it is dropped. This breaks the reference cycle of a handler that holds its node.
+/// Drops all handlers when it is dropped. This breaks the reference cycle of a handler that holds
+/// its node.
 #[derive(Debug)]
 pub(crate) struct ServicesOwner(Services);
 
@@ -132,7 +134,8 @@ impl Services {
         let _unused = self.lock().as_mut().and_then(|services| services.remove(name));
     }
 
-    /// Runs [`Services::answer`] on the application's runtime. Dropping the future cancels the handler.
+    /// Runs [`Services::answer`] on the application's runtime. Dropping the future cancels the
+    /// handler.
     pub(crate) async fn answer_peer(
         &self,
         service: String,
@@ -163,7 +166,8 @@ impl Services {
         let Some(service) = self.lock().as_ref()?.get(service).cloned() else {
             return Some(Err(CallFailure::UnknownService));
         };
-        // Call the handler inside the future, to also catch a panic before the handler returns its own future.
+        // Call the handler inside the future, to also catch a panic before the handler returns its
+        // own future.
         let mut answer = pin!(call.scope.run(async move { service(call).await }));
         let answer = poll_fn(|context| {
             catch_unwind(AssertUnwindSafe(|| answer.as_mut().poll(context)))

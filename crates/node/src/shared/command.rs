@@ -55,11 +55,11 @@ pub(crate) enum Command {
     Census(oneshot::Sender<Census>),
     /// Send news about keys to a member.
     SendStoreNews(MemberId, Bytes),
-    /// Leave the cluster. The members are those at the start of the leave, before the last writes were delivered. The
-    /// reply is the number of peers that acknowledged.
+    /// Leave the cluster. The members are those at the start of the leave, before the last writes
+    /// were delivered. The reply is the number of peers that acknowledged.
     Leave(Members, oneshot::Sender<usize>),
-    /// Reply at once. The driver publishes the effects of each input before it takes the next one, so
-    /// readers then see all that earlier replies told of.
+    /// Reply at once. The driver publishes the effects of each input before it takes the next one,
+    /// so readers then see all that earlier replies told of.
     Barrier(oneshot::Sender<()>),
     /// Stand still until the sender is dropped, as a process does that was stopped from outside.
     #[cfg(feature = "testing")]

@@ -13,16 +13,16 @@ use crate::shared::{Shared, SharedEvent};
 
 /// A stream of cluster events. It starts with [`Event::Snapshot`].
 ///
-/// A slow reader does not slow the protocol. When the reader's buffer is full (1,024 events by default), the oldest
-/// events are dropped and the stream yields [`Event::Gap`].
+/// A slow reader does not slow the protocol. When the reader's buffer is full (1,024 events by
+/// default), the oldest events are dropped and the stream yields [`Event::Gap`].
 ///
-/// A change is visible in [`crate::Node::members`] before its event arrives. The first few events after a snapshot may
-/// report changes that are already in the snapshot.
+/// A change is visible in [`crate::Node::members`] before its event arrives. The first few events
+/// after a snapshot may report changes that are already in the snapshot.
 ///
 /// # Keeping a member list
-/// Replace the list at `Snapshot` and `Gap`. Store the [`Event::member`] of each event that has one, and drop a member at
-/// `Forgotten` and `Removed`. A member's first event may be `Recovered` or `Restarted` instead of `Joined`, if it failed
-/// before this node started.
+/// Replace the list at `Snapshot` and `Gap`. Store the [`Event::member`] of each event that has
+/// one, and drop a member at `Forgotten` and `Removed`. A member's first event may be `Recovered`
+/// or `Restarted` instead of `Joined`, if it failed before this node started.
 ///
 /// # Conditions
 /// Most events mark the beginning or the end of a condition:
@@ -41,15 +41,17 @@ use crate::shared::{Shared, SharedEvent};
 /// | another process took this node's name, or the node was evicted | `Displaced`, `Evicted` | `Returned` |
 /// | peers have a different view | `Diverged` | `Agreed`, unless no peer is left |
 ///
-/// **`Failed`, `Left` and `Restarted` end all earlier conditions of their member, without a further event.** For example, no
-/// `Reachable` follows if an unreachable member fails and recovers. So read the state from the member in its latest event.
+/// **`Failed`, `Left` and `Restarted` end all earlier conditions of their member, without a further
+/// event.** For example, no `Reachable` follows if an unreachable member fails and recovers. So
+/// read the state from the member in its latest event.
 ///
-/// `Updated` reports new attributes of a live member, even if `Suspected` or `Refuted` is reported at the same time.
-/// `Left` can follow `Failed`.
+/// `Updated` reports new attributes of a live member, even if `Suspected` or `Refuted` is reported
+/// at the same time. `Left` can follow `Failed`.
 ///
-/// A dead member leaves [`Members`] with `Forgotten`, or earlier with `Removed` if `missing_ttl` is shorter than the
-/// lifetime of its tombstone. A `View` also lists the members that only count as missing. `Missing` adds such a member,
-/// and `Removed` names each member that a `View` no longer lists.
+/// A dead member leaves [`Members`] with `Forgotten`, or earlier with `Removed` if `missing_ttl` is
+/// shorter than the lifetime of its tombstone. A `View` also lists the members that only count as
+/// missing. `Missing` adds such a member, and `Removed` names each member that a `View` no longer
+/// lists.
 pub struct Events {
     shared: Arc<Shared>,
     started: bool,
@@ -83,7 +85,8 @@ impl Events {
 
     /// The next event, if one is available now.
     pub fn try_next(&mut self) -> Option<Event> {
-        // Otherwise tokio would make the task yield after 128 events, which would look like the end of them.
+        // Otherwise tokio would make the task yield after 128 events, which would look like the end
+        // of them.
         let next = pin!(unconstrained(self.next()));
         match next.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(event) => event,
@@ -105,7 +108,8 @@ impl Stream for Events {
         let event = match received {
             Ok(event) => Some(Arc::unwrap_or_clone(event)),
             Err(RecvError::Lagged(missed)) => {
-                // The snapshot already includes the events still in the buffer, so they are skipped too.
+                // The snapshot already includes the events still in the buffer, so they are skipped
+                // too.
                 let missed = missed + receiver.len() as u64;
                 receiver = receiver.resubscribe();
                 Some(Event::Gap { missed, members: events.shared.members() })

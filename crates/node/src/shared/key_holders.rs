@@ -1,5 +1,5 @@
-//! The members that can own keys, as a list that follows the snapshots. A request that asks for the assignment then
-//! copies nothing, however often members change.
+//! The members that can own keys, as a list that follows the snapshots. A request that asks for the
+//! assignment then copies nothing, however often members change.
 
 use std::sync::Arc;
 

@@ -26,13 +26,14 @@ pub struct RemoteView {
     pub view_id: u64,
     /// Whether the remote member has joined its cluster.
     pub joined: bool,
-    /// All members that the remote member knows, including failed members, sorted by name. State that is local to the
-    /// remote member, such as [`Member::is_recovering`], is not included.
+    /// All members that the remote member knows, including failed members, sorted by name. State
+    /// that is local to the remote member, such as [`Member::is_recovering`], is not included.
     pub members: Vec<Member>,
-    /// The state of the network links between the remote member and its peers. A peer is listed only if the remote
-    /// member has heard from it recently.
+    /// The state of the network links between the remote member and its peers. A peer is listed
+    /// only if the remote member has heard from it recently.
     pub links: Vec<RemoteLink>,
-    /// The Headcount release that the remote member runs, such as `0.1.3`. `None` if the release is 0.1.2 or older.
+    /// The Headcount release that the remote member runs, such as `0.1.3`. `None` if the release is
+    /// 0.1.2 or older.
     pub release: Option<String>,
 }
 
@@ -45,7 +46,8 @@ struct Release {
     release: String,
 }
 
-/// A network link from a remote member to one of its peers, as reported in that member's [`RemoteView`].
+/// A network link from a remote member to one of its peers, as reported in that member's
+/// [`RemoteView`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct RemoteLink {
@@ -53,7 +55,8 @@ pub struct RemoteLink {
     pub member: MemberId,
     /// Time since the queried member last heard from its peer at the other end of this link.
     pub heard: Duration,
-    /// Quality of the link from the remote member to its peer. `None` if the remote member does not ping that peer.
+    /// Quality of the link from the remote member to its peer. `None` if the remote member does not
+    /// ping that peer.
     pub condition: Option<LinkCondition>,
 }
 

@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use headcount_swim::{Event, Member, RESTART_GRACE};
 use tokio::time::Instant;
 
-/// Holds each proven failure back for [`RESTART_GRACE`], and drops it if the member restarts meanwhile.
+/// Holds each proven failure back for [`RESTART_GRACE`], and drops it if the member restarts
+/// meanwhile.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts {
     /// The members, and until when. The oldest first.

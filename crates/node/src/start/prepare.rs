@@ -57,8 +57,8 @@ pub(super) struct Prepared {
     pub(super) state_file: Option<StateFile>,
     pub(super) clock: Clock,
     pub(super) wall: WallClock,
-    /// Boxed, because each move of this struct or of the driver would copy the engine to the stack, and the pages of
-    /// a stack stay resident.
+    /// Boxed, because each move of this struct or of the driver would copy the engine to the stack,
+    /// and the pages of a stack stay resident.
     pub(super) engine: Box<Engine>,
     pub(super) store: headcount_store::Store,
 }
@@ -118,8 +118,8 @@ impl Builder {
         })
     }
 
-    /// Makes all checks of [`Builder::prepare`] that need neither the history file nor the state file. Returns the address
-    /// that the node would advertise.
+    /// Makes all checks of [`Builder::prepare`] that need neither the history file nor the state
+    /// file. Returns the address that the node would advertise.
     pub(super) async fn check_without_files(
         mut self,
         name: &Name,
@@ -272,7 +272,8 @@ fn budget_when_sealed(budget: usize) -> Result<usize, NodeError> {
     }
 }
 
-/// Names the first seed if none of these is an address. Such seeds, like URLs, are accepted, but no key would help them.
+/// Names the first seed if none of these is an address. Such seeds, like URLs, are accepted, but no
+/// key would help them.
 fn only_malformed(seeds: &[&String]) -> Option<NodeError> {
     let error = |seed: &&String| {
         Some(NodeError::setting("seeds", seed, crate::text::host_port(seed).err()?))

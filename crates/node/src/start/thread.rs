@@ -1,6 +1,7 @@
 //! The thread of [`Builder::dedicated_thread`](crate::Builder::dedicated_thread).
 //!
-//! A task on the application's runtime owns the thread. So the thread ends with that runtime, as the driver task would.
+//! A task on the application's runtime owns the thread. So the thread ends with that runtime, as
+//! the driver task would.
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -18,7 +19,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long the owner waits for the thread to end.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A thread with a runtime of its own. Dropping it cancels the runtime's tasks and joins the thread.
+/// A thread with a runtime of its own. Dropping it cancels the runtime's tasks and joins the
+/// thread.
 pub(super) struct ProtocolThread {
     pub(super) runtime: Handle,
     // Fields are dropped in this order.
@@ -50,7 +52,8 @@ impl ProtocolThread {
         })
     }
 
-    /// Starts `task` on the thread at once. The thread ends when the returned future completes or is dropped.
+    /// Starts `task` on the thread at once. The thread ends when the returned future completes or
+    /// is dropped.
     pub(super) fn run(
         self,
         task: impl Future<Output = ()> + Send + 'static,

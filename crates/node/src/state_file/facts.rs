@@ -1,4 +1,5 @@
-//! The part of a state file that merges: bans, liftings, parameters, and members that have left or returned.
+//! The part of a state file that merges: bans, liftings, parameters, and members that have left or
+//! returned.
 
 use std::time::Duration;
 
@@ -63,8 +64,8 @@ struct SavedList {
     older_bans: Vec<SavedBan>,
     /// With their epoch.
     older_parameters: Option<(u32, SavedParameters)>,
-    /// One line for each member, to keep the file small: its id, the Unix time of the event in milliseconds, and
-    /// [its version](version_text).
+    /// One line for each member, to keep the file small: its id, the Unix time of the event in
+    /// milliseconds, and [its version](version_text).
     left: Vec<String>,
     returned: Vec<String>,
 }
@@ -72,7 +73,8 @@ struct SavedList {
 impl SavedList {
     fn of(facts: &Facts, now: Time, unix_ms: u64) -> SavedList {
         let line = |Update { claim, age, .. }: &Update| {
-            // Rounded so that each write has the same result, and an unchanged file is not written again.
+            // Rounded so that each write has the same result, and an unchanged file is not written
+            // again.
             let at_ms = unix_ms.saturating_sub(now.as_millis() - (now - *age).as_millis());
             format!(
                 "{} {at_ms} {}",

@@ -17,8 +17,8 @@ const CHECK_NETWORK: &str = "check that the network carries full-size packets (M
 const CHECK_PEERS: &str = "check that it reaches its peers over TCP, and that all members have the same limit for \
                            their keys";
 
-/// The problem of this node, or else of a peer. `catching_up` is how long this node has had live peers without having
-/// caught up.
+/// The problem of this node, or else of a peer. `catching_up` is how long this node has had live
+/// peers without having caught up.
 pub(super) fn problem(
     own: &Name,
     lag: Option<Lag>,

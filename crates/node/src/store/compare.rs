@@ -19,14 +19,16 @@ const REPLY_TIME: Duration = Duration::from_secs(2);
 /// How long the writes that are on their way may take to arrive.
 const ARRIVAL_TIME: Duration = Duration::from_secs(1);
 
-/// The symbols of the first sketch, which find about 40 differences. The full sketches of all peers would not pass a
-/// slow link in time.
+/// The symbols of the first sketch, which find about 40 differences. The full sketches of all peers
+/// would not pass a slow link in time.
 const FIRST_SYMBOLS: usize = 64;
 
 impl Store {
-    /// What keeps this node from holding all entries that its peers hold now. `None` if it holds them.
+    /// What keeps this node from holding all entries that its peers hold now. `None` if it holds
+    /// them.
     ///
-    /// [`Store::complete`] is not enough: a node that began a cluster is complete, also if an older cluster then finds it.
+    /// [`Store::complete`] is not enough: a node that began a cluster is complete, also if an older
+    /// cluster then finds it.
     pub(crate) fn lacks_entries(&self) -> BoxedCall<'_, Option<String>> {
         Box::pin(async move {
             let progress = self.downloads().progress().map(|progress| progress.to_string());
@@ -66,7 +68,8 @@ impl Store {
         None
     }
 
-    /// Whether this node holds all keys and entries that its nearest peers hold now. False without peers.
+    /// Whether this node holds all keys and entries that its nearest peers hold now. False without
+    /// peers.
     pub(super) async fn has_all_of_peers(&self) -> bool {
         let mut comparisons = JoinSet::new();
         for peer in self.nearest_peers().into_iter().take(PEERS) {

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use crate::transport::meter::Meter;
 
-/// This many requests may outlast the stream timeout. More would only share the slow link, fill its queue, and keep
-/// the store from trying a faster peer.
+/// This many requests may outlast the stream timeout. More would only share the slow link, fill its
+/// queue, and keep the store from trying a faster peer.
 const EXTENSIONS_MAX: usize = 1;
 
-/// A reply that is still arriving after this time belongs to a long transfer, as does a full page. Distance alone
-/// rarely delays a reply as much.
+/// A reply that is still arriving after this time belongs to a long transfer, as does a full page.
+/// Distance alone rarely delays a reply as much.
 const SLOW_AFTER: Duration = Duration::from_secs(3);
 
 /// A long transfer is over when it has had no such reply for this time.
@@ -69,7 +69,8 @@ impl Downloads {
         if let Some(mut download) = ended.filter(|it| is_full_page || it.is_slow()) {
             download.add_to(&mut self.long_transfer);
         } else if page.is_some() && self.running.is_empty() {
-            // A quick transfer ends with its last page, or repeated bursts of writes would add up to a long transfer.
+            // A quick transfer ends with its last page, or repeated bursts of writes would add up
+            // to a long transfer.
             self.long_transfer.take_if(|progress| !progress.is_slow);
         }
     }

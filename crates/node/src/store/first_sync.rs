@@ -1,7 +1,8 @@
-//! A bounded wait for the first synchronization, for callers that would take "not yet received" for "absent".
+//! A bounded wait for the first synchronization, for callers that would take "not yet received" for
+//! "absent".
 //!
-//! [`Store::complete`] takes ten seconds in a new cluster, where no peer can confirm that it has all data. Here it is
-//! also enough that the nearest peers have nothing that this node lacks.
+//! [`Store::complete`] takes ten seconds in a new cluster, where no peer can confirm that it has
+//! all data. Here it is also enough that the nearest peers have nothing that this node lacks.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,12 +19,14 @@ const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(super) struct FirstSync {
-    /// Compares this node with its peers, once for all callers. After its end, no caller waits any more.
+    /// Compares this node with its peers, once for all callers. After its end, no caller waits any
+    /// more.
     comparisons: OnceLock<JoinHandle<()>>,
     has_matched_peers: AtomicBool,
     /// When this node first knew another host.
     first_host: OnceLock<Instant>,
-    /// The store counts as complete only because its peers were silent. It catches up when a peer answers.
+    /// The store counts as complete only because its peers were silent. It catches up when a peer
+    /// answers.
     pub(super) is_provisional: AtomicBool,
 }
 
@@ -49,8 +52,8 @@ impl Store {
         self.inner.first_sync.is_provisional.load(Ordering::Acquire)
     }
 
-    /// Waits until [`Store::is_synchronized`], for at most ten seconds. A node that has not found its peers waits only
-    /// in its first ten seconds. Cancel safe.
+    /// Waits until [`Store::is_synchronized`], for at most ten seconds. A node that has not found
+    /// its peers waits only in its first ten seconds. Cancel safe.
     #[doc(hidden)]
     pub async fn first_sync(&self) {
         let waiting = async {
@@ -87,7 +90,8 @@ impl Store {
         !self.inner.first_sync.comparisons.get_or_init(start).is_finished()
     }
 
-    /// Nodes that restart together would confirm each other's empty stores, although a slower peer has the data.
+    /// Nodes that restart together would confirm each other's empty stores, although a slower peer
+    /// has the data.
     fn awaits_saved_peer(&self) -> bool {
         let shared = &self.inner.shared;
         self.inner.clock.uptime() < Store::FIRST_SYNC_TIMEOUT

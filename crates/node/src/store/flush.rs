@@ -1,4 +1,5 @@
-//! Delivers the last keys and messages, and the entries of shared maps that only this node holds, before this node leaves.
+//! Delivers the last keys and messages, and the entries of shared maps that only this node holds,
+//! before this node leaves.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,10 +16,12 @@ use crate::store::{ASK_INTERVAL, Store, process};
 /// A flush takes this long at most, whatever the deadline of the leave.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How often members are asked to confirm the last message. It is short, because the leave waits for them.
+/// How often members are asked to confirm the last message. It is short, because the leave waits
+/// for them.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Keys count as spread after this many periods, which leaves anti-entropy time to repair what gossip has missed.
+/// Keys count as spread after this many periods, which leaves anti-entropy time to repair what
+/// gossip has missed.
 const SPREAD_PERIODS: u32 = 3;
 
 /// The store's gossip does not get faster with a shorter period.
@@ -30,18 +33,21 @@ const PEERS: usize = 8;
 /// The other entries are offered to this many peers at once. It is enough that one has them all.
 const HOLDERS_ASKED: usize = 3;
 
-/// A hand-over begins with pages of this size, because a page that is under way at the deadline is lost.
+/// A hand-over begins with pages of this size, because a page that is under way at the deadline is
+/// lost.
 const FIRST_PAGE_BYTES: usize = 64 << 10;
 
 /// Pages grow by this factor after each page that takes less than [`QUICK_PAGE_TIME`].
 const PAGE_GROWTH: usize = 4;
 const QUICK_PAGE_TIME: Duration = Duration::from_secs(3);
 
-/// A flush with less time than this sends full pages at once, because the round trips to distant peers would use it up.
+/// A flush with less time than this sends full pages at once, because the round trips to distant
+/// peers would use it up.
 const PAGED_FLUSH_TIME_MIN: Duration = Duration::from_secs(5);
 
 impl Store {
-    /// Changes with each message of this node, and with each of its writes to a key or a shared map.
+    /// Changes with each message of this node, and with each of its writes to a key or a shared
+    /// map.
     pub(crate) fn last_writes(&self) -> (u64, u64, u64) {
         (
             self.lock().message_revision(),
@@ -57,8 +63,9 @@ impl Store {
             .fetch_max(self.inner.clock.now().as_micros(), Ordering::Relaxed);
     }
 
-    /// Waits for up to one period until the responsive peers have confirmed this node's recent keys. Returns false if
-    /// any live peer has not. Older keys need no confirmation, so that a silent peer does not delay every leave.
+    /// Waits for up to one period until the responsive peers have confirmed this node's recent
+    /// keys. Returns false if any live peer has not. Older keys need no confirmation, so that a
+    /// silent peer does not delay every leave.
     async fn flush_keys(&self) -> bool {
         let shared = &self.inner.shared;
         let now = self.inner.clock.now();
@@ -84,10 +91,10 @@ impl Store {
         self.unconfirmed(revision).is_empty()
     }
 
-    /// Waits until all live members have this node's keys and messages, enough of them have its writes to shared maps,
-    /// and one has all other entries.
-    /// Messages must reach each member now, because nobody passes on the keys of a member that has left. Returns
-    /// false if some may lack them.
+    /// Waits until all live members have this node's keys and messages, enough of them have its
+    /// writes to shared maps, and one has all other entries.
+    /// Messages must reach each member now, because nobody passes on the keys of a member that has
+    /// left. Returns false if some may lack them.
     pub(crate) async fn flush(&self, time: Duration) -> bool {
         let (own, revision) = {
             let store = self.lock();
@@ -117,7 +124,8 @@ impl Store {
         timeout(time.min(FLUSH_TIME_MAX), all).await.unwrap_or(false) && shared.is_running()
     }
 
-    /// The live peers, in an order that differs between members, so that those that leave together choose different ones.
+    /// The live peers, in an order that differs between members, so that those that leave together
+    /// choose different ones.
     pub(super) fn nearest_peers(&self) -> Vec<Member> {
         let own = self.lock().owner().member.as_u64();
         let mut peers = self.live_peers();

@@ -1,4 +1,5 @@
-//! Sends the messages of the store through the driver. A datagram is dropped if the driver has much to do.
+//! Sends the messages of the store through the driver. A datagram is dropped if the driver has much
+//! to do.
 
 use std::sync::Arc;
 

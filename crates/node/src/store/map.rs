@@ -8,7 +8,8 @@ use headcount_store::{EntryChange, Error, Key, MapName, MapWatch};
 
 use crate::store::{Changes, Store};
 
-/// A replicated map that every member can read and write. If writes to an entry conflict, the last write wins.
+/// A replicated map that every member can read and write. If writes to an entry conflict, the last
+/// write wins.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -21,11 +22,11 @@ use crate::store::{Changes, Store};
 /// # }
 /// ```
 ///
-/// Entries outlive the process that wrote them. Each write replaces the whole value, so keep data that changes
-/// independently in separate entries.
+/// Entries outlive the process that wrote them. Each write replaces the whole value, so keep data
+/// that changes independently in separate entries.
 ///
-/// Each write advances the entry's timestamp by at least 1 ms, and the timestamp may be at most an hour ahead of the
-/// clock. So an entry takes 1,000 writes a second on average.
+/// Each write advances the entry's timestamp by at least 1 ms, and the timestamp may be at most an
+/// hour ahead of the clock. So an entry takes 1,000 writes a second on average.
 #[derive(Clone, Debug)]
 pub struct SharedMap {
     store: Store,
@@ -33,10 +34,10 @@ pub struct SharedMap {
 }
 
 impl Store {
-    /// Returns a handle to the shared map with the given name. `lifetime` sets the time to live of each entry or
-    /// tombstone, counted from its last write. With `None`, entries never expire. A map is identified by both its name
-    /// and its lifetime, so all members must pass the same lifetime. The lifetime is rounded down to whole seconds, and
-    /// is at least one second.
+    /// Returns a handle to the shared map with the given name. `lifetime` sets the time to live of
+    /// each entry or tombstone, counted from its last write. With `None`, entries never expire. A
+    /// map is identified by both its name and its lifetime, so all members must pass the same
+    /// lifetime. The lifetime is rounded down to whole seconds, and is at least one second.
     pub fn map(&self, name: impl Into<Key>, lifetime: Option<Duration>) -> SharedMap {
         let seconds = lifetime.map_or(0, |lifetime| lifetime.as_secs().max(1));
         let lifetime_s = u32::try_from(seconds).unwrap_or(u32::MAX);
@@ -65,17 +66,19 @@ impl SharedMap {
     /// Writes an entry.
     ///
     /// # Errors
-    /// [`Error`] if the key, the value or the total size of the shared maps exceeds its limit, or if the node has
-    /// stopped. The map is then unchanged.
+    /// [`Error`] if the key, the value or the total size of the shared maps exceeds its limit, or
+    /// if the node has stopped. The map is then unchanged.
     pub fn put(&self, key: impl Into<Key>, value: impl Into<Bytes>) -> Result<(), Error> {
         self.try_update(key, None, |_| Ok(Some(value.into()))).map(drop)
     }
 
-    /// Writes an entry with an explicit timestamp (the parameter `written`) instead of the current time. If the stored
-    /// entry has a newer timestamp, the method changes nothing and returns `Ok(false)`.
+    /// Writes an entry with an explicit timestamp (the parameter `written`) instead of the current
+    /// time. If the stored entry has a newer timestamp, the method changes nothing and returns
+    /// `Ok(false)`.
     ///
     /// # Errors
-    /// The same as for [`SharedMap::put`]. Also fails if `written` is more than an hour in the future.
+    /// The same as for [`SharedMap::put`]. Also fails if `written` is more than an hour in the
+    /// future.
     pub fn put_at(
         &self,
         written: SystemTime,
@@ -85,13 +88,14 @@ impl SharedMap {
         self.try_update(key, Some(written), |_| Ok(Some(value.into())))
     }
 
-    /// Updates an entry with the closure `change`. The closure receives this node's copy of the value, or `None` if
-    /// there is no entry. It returns the new value, or `None` to delete the entry. The store is locked while the
-    /// closure runs, so the closure must neither block nor use the store.
+    /// Updates an entry with the closure `change`. The closure receives this node's copy of the
+    /// value, or `None` if there is no entry. It returns the new value, or `None` to delete the
+    /// entry. The store is locked while the closure runs, so the closure must neither block nor use
+    /// the store.
     ///
     /// # Errors
-    /// Like [`SharedMap::put`], this method fails if the key, the value or the total size of the shared maps exceeds
-    /// its limit. It also fails if the node has stopped.
+    /// Like [`SharedMap::put`], this method fails if the key, the value or the total size of the
+    /// shared maps exceeds its limit. It also fails if the node has stopped.
     pub fn update(
         &self,
         key: impl Into<Key>,
@@ -100,9 +104,9 @@ impl SharedMap {
         self.try_update(key, None, |value| Ok(change(value))).map(drop)
     }
 
-    /// Like [`SharedMap::update`], but the closure can return an error, which leaves the entry as it is. The parameter
-    /// `written` sets the update's timestamp (`None` means now). If the stored entry has a newer timestamp, the update
-    /// is skipped and the method returns `Ok(false)`.
+    /// Like [`SharedMap::update`], but the closure can return an error, which leaves the entry as
+    /// it is. The parameter `written` sets the update's timestamp (`None` means now). If the stored
+    /// entry has a newer timestamp, the update is skipped and the method returns `Ok(false)`.
     ///
     /// # Errors
     /// The errors of [`SharedMap::put_at`], and any error that `change` returns.
@@ -147,8 +151,8 @@ impl SharedMap {
         entries.filter_map(|entry| Some((entry.key.clone(), entry.value.clone()?))).collect()
     }
 
-    /// Returns a stream that yields all current entries, and then each change. A slow reader skips values that have
-    /// already been overwritten.
+    /// Returns a stream that yields all current entries, and then each change. A slow reader skips
+    /// values that have already been overwritten.
     pub fn watch(&self) -> Changes<EntryChange> {
         let mut watch = MapWatch::new(self.name.clone());
         self.store.follow(move |store| watch.next(store))

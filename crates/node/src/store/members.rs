@@ -9,14 +9,15 @@ use headcount_swim::{Member, Members};
 
 use crate::store::{Changes, Store, process};
 
-/// A member, together with the keys that it has written to the key-value store since it last started.
+/// A member, together with the keys that it has written to the key-value store since it last
+/// started.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct MemberState {
     /// The member.
     pub member: Member,
-    /// The member's keys that this node has received. For a member that has failed or left, these are its last known
-    /// keys.
+    /// The member's keys that this node has received. For a member that has failed or left, these
+    /// are its last known keys.
     pub keys: Keys,
 }
 
@@ -24,7 +25,8 @@ pub struct MemberState {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ServingChange {
-    /// A member is now serving (ready for work), and has all the keys that you passed to `Store::watch_serving`.
+    /// A member is now serving (ready for work), and has all the keys that you passed to
+    /// `Store::watch_serving`.
     Added(MemberState),
     /// A member that is serving (ready for work) changed its key-value entries, tags or address.
     Updated {
@@ -33,8 +35,8 @@ pub enum ServingChange {
         /// The member's current state.
         current: MemberState,
     },
-    /// A member failed, left, restarted, or stopped serving. Serving means ready for work. Contains the state that the
-    /// stream last reported for the member.
+    /// A member failed, left, restarted, or stopped serving. Serving means ready for work. Contains
+    /// the state that the stream last reported for the member.
     Removed(MemberState),
 }
 
@@ -45,19 +47,20 @@ impl Store {
         Some(MemberState::of(&self.inner.shared.member(name)?, &store))
     }
 
-    /// A consistent snapshot of all members, in any status, with this node's copy of each member's key-value pairs.
+    /// A consistent snapshot of all members, in any status, with this node's copy of each member's
+    /// key-value pairs.
     pub fn snapshot(&self) -> Vec<MemberState> {
         let store = self.lock();
         self.inner.shared.members().iter().map(|member| MemberState::of(member, &store)).collect()
     }
 
-    /// Returns a stream that tracks which members are [serving](Member::is_serving) (able to receive work) and have
-    /// every key listed in `required`. The stream starts with the members that currently meet both conditions. A slow
-    /// reader skips intermediate states.
+    /// Returns a stream that tracks which members are [serving](Member::is_serving) (able to
+    /// receive work) and have every key listed in `required`. The stream starts with the members
+    /// that currently meet both conditions. A slow reader skips intermediate states.
     ///
     /// A member's keys reach this node shortly after the member joins. All keys set with
-    /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together. To wait for all of a member's initial
-    /// keys, list any one initial key in `required`.
+    /// [`Builder::initial_key`](crate::Builder::initial_key) arrive together. To wait for all of a
+    /// member's initial keys, list any one initial key in `required`.
     ///
     /// A restart is reported as [`ServingChange::Removed`], and then [`ServingChange::Added`].
     ///

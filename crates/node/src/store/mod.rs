@@ -1,4 +1,5 @@
-//! An eventually consistent key-value store. Each member writes its own keys, and can read the keys of all members.
+//! An eventually consistent key-value store. Each member writes its own keys, and can read the keys
+//! of all members.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -11,14 +12,15 @@
 //! # }
 //! ```
 //!
-//! A write returns at once, and usually reaches all live members within a few protocol periods. A disconnected member
-//! catches up when it returns. Writes fail after the node has stopped. Keys are kept in memory only, so a restarted
-//! member starts with no keys. If peers need a value as soon as they see a member, such as the member's role, use a tag
-//! instead of a key.
+//! A write returns at once, and usually reaches all live members within a few protocol periods. A
+//! disconnected member catches up when it returns. Writes fail after the node has stopped. Keys are
+//! kept in memory only, so a restarted member starts with no keys. If peers need a value as soon as
+//! they see a member, such as the member's role, use a tag instead of a key.
 //!
-//! Keys are not locks: two members can claim the same resource before either sees the other's claim.
-//! [`Store::spread`] and [`Store::refresh`] reach only the members that are believed to be alive, and a quorum says
-//! nothing about keys. Choose an owner by leader election, or with leases as in the example `state`.
+//! Keys are not locks: two members can claim the same resource before either sees the other's
+//! claim. [`Store::spread`] and [`Store::refresh`] reach only the members that are believed to be
+//! alive, and a quorum says nothing about keys. Choose an owner by leader election, or with leases
+//! as in the example `state`.
 //!
 //! | to wait until | await |
 //! |---|---|
@@ -75,8 +77,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a member is asked to confirm a revision.
 const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A handle to the key-value store, which holds the keys of all members. Cheap to clone; does not keep the node
-/// running.
+/// A handle to the key-value store, which holds the keys of all members. Cheap to clone; does not
+/// keep the node running.
 #[derive(Clone, Debug)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -140,19 +142,20 @@ impl Store {
         }
     }
 
-    /// Sets one of this node's keys. Returns the revision of the write, which you can pass to [`Store::spread`] to wait
-    /// for delivery.
+    /// Sets one of this node's keys. Returns the revision of the write, which you can pass to
+    /// [`Store::spread`] to wait for delivery.
     ///
     /// # Errors
-    /// [`Error`] if the key, the value or the total size of this node's keys exceeds its limit, or if the node has
-    /// stopped. The store is then unchanged.
+    /// [`Error`] if the key, the value or the total size of this node's keys exceeds its limit, or
+    /// if the node has stopped. The store is then unchanged.
     pub fn set(&self, key: impl Into<Key>, value: impl Into<Bytes>) -> Result<u64, Error> {
         let mut batch = Batch::default();
         batch.set(key, value);
         self.write(batch)
     }
 
-    /// Sets one of this node's keys. The key expires after `ttl`, unless it is set again before then.
+    /// Sets one of this node's keys. The key expires after `ttl`, unless it is set again before
+    /// then.
     ///
     /// # Errors
     /// The same as for [`Store::set`].
@@ -192,10 +195,11 @@ impl Store {
         self.lock().check_write(self.inner.clock.now(), batch)
     }
 
-    /// Compare-and-set on this node's own keys: applies `batch` only if the revision of `key` equals `expected`. Get
-    /// the revision from [`Store::get_with_revision`], or pass `None` to require that the key does not exist. Returns
-    /// the key's new revision. The result is `None` if the key is absent after the write, for example because `batch`
-    /// deleted it. A revision from before a restart never matches.
+    /// Compare-and-set on this node's own keys: applies `batch` only if the revision of `key`
+    /// equals `expected`. Get the revision from [`Store::get_with_revision`], or pass `None` to
+    /// require that the key does not exist. Returns the key's new revision. The result is `None` if
+    /// the key is absent after the write, for example because `batch` deleted it. A revision from
+    /// before a restart never matches.
     ///
     /// # Errors
     /// [`Error::Changed`] if the key has a different revision, and the errors of [`Store::set`].
@@ -238,22 +242,24 @@ impl Store {
         self.lock().get(member, key).cloned()
     }
 
-    /// Returns the value and the revision of a live member's key. Pass the revision to [`Store::write_if`] for a
-    /// compare-and-set.
+    /// Returns the value and the revision of a live member's key. Pass the revision to
+    /// [`Store::write_if`] for a compare-and-set.
     pub fn get_with_revision(&self, member: &str, key: &str) -> Option<(Bytes, KeyRevision)> {
         let store = self.lock();
         Some((store.get(member, key)?.clone(), store.revision(MemberId::of(member), key)?))
     }
 
-    /// Finds the keys that begin with `prefix`, across all live members. Each result is `(member name, key, value)`.
+    /// Finds the keys that begin with `prefix`, across all live members. Each result is
+    /// `(member name, key, value)`.
     pub fn prefix(&self, prefix: &str) -> Vec<(Name, Key, Bytes)> {
         let store = self.lock();
         let all = store.prefix(prefix);
         all.map(|(member, key, value)| (member.clone(), key.clone(), value.clone())).collect()
     }
 
-    /// Watches the keys that begin with `prefix`. The returned stream first yields all matching keys, and then each
-    /// change to a matching key. A slow reader skips overwritten values, and never delays other readers.
+    /// Watches the keys that begin with `prefix`. The returned stream first yields all matching
+    /// keys, and then each change to a matching key. A slow reader skips overwritten values, and
+    /// never delays other readers.
     pub fn watch(&self, prefix: &str) -> Changes {
         let mut watch = Watch::new(prefix);
         self.follow(move |store| watch.next(store))
@@ -267,10 +273,11 @@ impl Store {
         Changes { store: self.clone(), next: Box::new(next), changed }
     }
 
-    /// Waits until this node has received all keys and shared maps of its peers. This usually takes a few round trips
-    /// after the join, and longer if there is much data. In a new cluster, no peer can confirm yet that the data is
-    /// complete, so the wait lasts until about ten seconds after the join. A node without seeds starts a cluster, and
-    /// is complete at once. The wait has no time limit, so put a timeout around it. Cancel safe.
+    /// Waits until this node has received all keys and shared maps of its peers. This usually takes
+    /// a few round trips after the join, and longer if there is much data. In a new cluster, no
+    /// peer can confirm yet that the data is complete, so the wait lasts until about ten seconds
+    /// after the join. A node without seeds starts a cluster, and is complete at once. The wait has
+    /// no time limit, so put a timeout around it. Cancel safe.
     ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node stops first.
@@ -284,9 +291,9 @@ impl Store {
         Err(NodeError::Stopped)
     }
 
-    /// Waits until all live members have acknowledged this node's writes up to `revision`, or until the deadline.
-    /// Returns the names of the members that have not acknowledged the writes. This method contacts every member, so
-    /// reserve it for important writes. Cancel safe.
+    /// Waits until all live members have acknowledged this node's writes up to `revision`, or until
+    /// the deadline. Returns the names of the members that have not acknowledged the writes. This
+    /// method contacts every member, so reserve it for important writes. Cancel safe.
     pub async fn spread(&self, revision: u64, deadline: Duration) -> Vec<Name> {
         let _ = timeout(deadline, self.until_confirmed(revision, ASK_INTERVAL)).await;
         self.unconfirmed(revision)
@@ -307,8 +314,8 @@ impl Store {
         unconfirmed.map(|peer| peer.name().clone()).collect()
     }
 
-    /// The other live members, sorted by id. They come from the directory, because the store learns of a member later
-    /// than the application does.
+    /// The other live members, sorted by id. They come from the directory, because the store learns
+    /// of a member later than the application does.
     fn live_peers(&self) -> Vec<Member> {
         let own = self.lock().owner().member;
         let others = self.inner.shared.directory.iter().filter(|it| it.is_live() && it.id() != own);
@@ -324,7 +331,8 @@ impl Store {
         self.inner.first_sync.is_provisional.store(false, Ordering::Release);
     }
 
-    /// How many of the store's messages were dropped because a queue to or from the driver was full.
+    /// How many of the store's messages were dropped because a queue to or from the driver was
+    /// full.
     pub(crate) fn dropped(&self) -> u64 {
         self.inner.dropped.load(Ordering::Relaxed)
     }
@@ -386,7 +394,8 @@ impl Store {
         result
     }
 
-    /// Tells the locked store the Unix time, so that it never gets an older reading after a newer one. Returns the time.
+    /// Tells the locked store the Unix time, so that it never gets an older reading after a newer
+    /// one. Returns the time.
     fn set_time(&self, store: &mut headcount_store::Store) -> Time {
         let now = self.inner.clock.now();
         store.set_unix_time(now, self.inner.shared.unix_ms());
@@ -420,8 +429,8 @@ fn process(member: &Member) -> Owner {
 /// Finds the next change that a reader has not seen.
 type NextChange<T> = Box<dyn FnMut(&headcount_store::Store) -> Option<T> + Send + Sync>;
 
-/// A stream of changes, returned by [`Store::watch`], [`Store::watch_serving`], [`SharedMap::watch`] or
-/// [`Store::subscribe`]. Ends when the node stops.
+/// A stream of changes, returned by [`Store::watch`], [`Store::watch_serving`],
+/// [`SharedMap::watch`] or [`Store::subscribe`]. Ends when the node stops.
 pub struct Changes<T = Change> {
     store: Store,
     next: NextChange<T>,

@@ -16,12 +16,12 @@ use crate::task::BoxedCall;
 const REQUESTS_MAX: usize = 32;
 
 impl Store {
-    /// A read barrier: fetches each live member's keys directly from that member. Later reads include every write that
-    /// those members completed before this call. Returns the names of the members that died or did not answer by the
-    /// deadline.
+    /// A read barrier: fetches each live member's keys directly from that member. Later reads
+    /// include every write that those members completed before this call. Returns the names of the
+    /// members that died or did not answer by the deadline.
     ///
-    /// The barrier is not a lock, and does not cover shared maps. It skips failed members, although they may still be
-    /// writing behind a network partition.
+    /// The barrier is not a lock, and does not cover shared maps. It skips failed members, although
+    /// they may still be writing behind a network partition.
     ///
     /// This method opens a connection to each live member. Cancel safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
@@ -49,7 +49,8 @@ impl Store {
         })
     }
 
-    /// For the agent: one attempt of [`Store::refresh`] for one member. Returns whether its keys are here.
+    /// For the agent: one attempt of [`Store::refresh`] for one member. Returns whether its keys
+    /// are here.
     #[doc(hidden)]
     pub async fn refresh_from(&self, member: &Name) -> bool {
         self.fetch(member.id()).await

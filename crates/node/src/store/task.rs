@@ -1,5 +1,5 @@
-//! The task that spreads keys. It has no part in the protocol: the driver sends and receives for it, and drops what
-//! comes too fast.
+//! The task that spreads keys. It has no part in the protocol: the driver sends and receives for
+//! it, and drops what comes too fast.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -55,8 +55,8 @@ impl StoreTask {
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
             let now = || self.store.inner.clock.now();
             tokio::select! {
-                // The order never depends on chance, so that tests repeat themselves. Datagrams come late, because peers
-                // can send them without end.
+                // The order never depends on chance, so that tests repeat themselves. Datagrams
+                // come late, because peers can send them without end.
                 biased;
                 event = self.events.next() => match event {
                     Some(event) => {
@@ -64,7 +64,8 @@ impl StoreTask {
                         if brings_peer_within_reach(&event) {
                             self.store.restart_spreading();
                         }
-                        // Some readers follow tags and serving states, which the store does not hold.
+                        // Some readers follow tags and serving states, which the store does not
+                        // hold.
                         self.store.wake_readers();
                     }
                     None => break,
@@ -98,7 +99,8 @@ impl StoreTask {
                 self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
             }
 
-            // An isolated node reports that as its problem, and cannot know whether any keys differ.
+            // An isolated node reports that as its problem, and cannot know whether any keys
+            // differ.
             let is_catching_up = !has_caught_up
                 && !self.shared.report.load().isolated
                 && self.shared.knows_other_host();
@@ -115,7 +117,8 @@ impl StoreTask {
         }
     }
 
-    /// While the store catches up, tells it which members are sessions. `followed` holds the members of the last call.
+    /// While the store catches up, tells it which members are sessions. `followed` holds the
+    /// members of the last call.
     fn follow_hosts(&self, followed: &mut Option<Members>) {
         if self.store.lock().has_caught_up() {
             *followed = None;

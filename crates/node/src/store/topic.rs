@@ -8,25 +8,29 @@ use tokio::time::{Instant, sleep};
 
 use crate::store::{Changes, LOOK_INTERVAL, Store, process};
 
-/// The pause between requests for a confirmation doubles up to this, so that they add little to the load of busy peers.
+/// The pause between requests for a confirmation doubles up to this, so that they add little to the
+/// load of busy peers.
 const CONFIRM_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 impl Store {
-    /// Publishes a message to all members that have subscribed to the topic. Returns immediately. Each member may
-    /// publish up to 64 messages in five seconds, so use messages for notifications and not for bulk data.
+    /// Publishes a message to all members that have subscribed to the topic. Returns immediately.
+    /// Each member may publish up to 64 messages in five seconds, so use messages for notifications
+    /// and not for bulk data.
     ///
     /// # Errors
-    /// [`Error::TooFast`] if the rate limit is exceeded. The errors of [`Store::set`] also apply: messages are stored
-    /// as keys, so they count towards the size limit of this node's keys. When a write needs their room, messages older
-    /// than five seconds are dropped, except for the newest.
+    /// [`Error::TooFast`] if the rate limit is exceeded. The errors of [`Store::set`] also apply:
+    /// messages are stored as keys, so they count towards the size limit of this node's keys. When
+    /// a write needs their room, messages older than five seconds are dropped, except for the
+    /// newest.
     pub fn publish(&self, topic: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
         self.check_running()?;
         let now = self.inner.clock.now();
         self.change_and_send(|store| store.publish(now, topic, content.as_ref()))
     }
 
-    /// For the agent: waits until one live member that `is_peer` accepts has this node's last message. Returns false
-    /// once there is no such member. The caller bounds the wait. Cancel safe.
+    /// For the agent: waits until one live member that `is_peer` accepts has this node's last
+    /// message. Returns false once there is no such member. The caller bounds the wait. Cancel
+    /// safe.
     #[doc(hidden)]
     pub async fn confirm_message(&self, is_peer: impl Fn(&Member) -> bool) -> bool {
         let revision = self.lock().message_revision();
@@ -50,15 +54,17 @@ impl Store {
         }
     }
 
-    /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order. If this node has just
-    /// started, wait for [`Store::complete`] before you subscribe. Otherwise, the stream may include old messages.
+    /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order.
+    /// If this node has just started, wait for [`Store::complete`] before you subscribe. Otherwise,
+    /// the stream may include old messages.
     ///
-    /// Once a message has reached this node, you can read it even if the publisher fails, leaves or restarts. It stays
-    /// readable for as long as the node keeps the keys of that process, which is normally an hour.
+    /// Once a message has reached this node, you can read it even if the publisher fails, leaves or
+    /// restarts. It stays readable for as long as the node keeps the keys of that process, which is
+    /// normally an hour.
     ///
-    /// A subscriber that is too slow, or was cut off, gets [`Published::Missed`]. It cannot learn of messages that never
-    /// reached this node before their publisher died. With more than 1,024 publishers, the messages of a forgotten
-    /// process that returns can arrive twice.
+    /// A subscriber that is too slow, or was cut off, gets [`Published::Missed`]. It cannot learn
+    /// of messages that never reached this node before their publisher died. With more than 1,024
+    /// publishers, the messages of a forgotten process that returns can arrive twice.
     pub fn subscribe(&self, topic: &str) -> Changes<Published> {
         let mut subscription = Subscription::new(&self.lock(), topic);
         self.follow(move |store| subscription.next(store))

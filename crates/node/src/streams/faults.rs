@@ -35,7 +35,8 @@ pub(crate) enum Outcome {
     NotOpened(String),
     /// The connection opened, and then timed out before any large packet arrived.
     Stalled,
-    /// The connection opened. The size of the largest message, or part of a message, that is known to have arrived.
+    /// The connection opened. The size of the largest message, or part of a message, that is known
+    /// to have arrived.
     Opened { largest_bytes: usize },
 }
 
@@ -118,8 +119,8 @@ impl StreamFaults {
             is_there && now.saturating_duration_since(fault.last) < self.quiet
         });
         let span = engine.config().period * LASTING_PERIODS;
-        // A member that is heard but answers no ping has a larger problem, which `unreachable` reports.
-        // Connections over a lossy link fail too, and opening a port would not help.
+        // A member that is heard but answers no ping has a larger problem, which `unreachable`
+        // reports. Connections over a lossy link fail too, and opening a port would not help.
         let answers = |fault: &Fault| {
             engine.member(fault.member).is_some_and(|it| !it.is_unreachable())
                 && engine.lossy_links().all(|(id, _)| id != fault.member)
@@ -175,8 +176,8 @@ mod tests {
     const CLOSED: Outcome = Outcome::NotOpened(String::new());
     const STALLED: Outcome = Outcome::Stalled;
 
-    /// The problem `quiet_s` after these streams to each peer, which are given with their first and last second. The
-    /// peers answer until second 100.
+    /// The problem `quiet_s` after these streams to each peer, which are given with their first and
+    /// last second. The peers answer until second 100.
     async fn problem_after(
         peers: u16,
         streams: &[(u32, u32, Outcome)],

@@ -1,8 +1,9 @@
-//! Answers the requests of other members from what the driver has published, so that the protocol task has no part in
-//! them.
+//! Answers the requests of other members from what the driver has published, so that the protocol
+//! task has no part in them.
 //!
-//! A connection holds a permit in each of its states: reading, answering, idle and closing. So their number is bounded.
-//! A request without room is refused at once, because it would hold a connection while it waited. Its caller waits.
+//! A connection holds a permit in each of its states: reading, answering, idle and closing. So
+//! their number is bounded. A request without room is refused at once, because it would hold a
+//! connection while it waited. Its caller waits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +34,8 @@ use crate::transport::meter::SENDER_PATIENCE;
 /// At most this many requests are read at once. Their class is not known before that.
 const READING_MAX: usize = 160;
 
-/// At most this many of them are large. A small request arrives together with its head, so large ones never keep voters
-/// and the store out.
+/// At most this many of them are large. A small request arrives together with its head, so large
+/// ones never keep voters and the store out.
 const READING_LARGE_MAX: usize = 128;
 
 /// A large request counts once for each this many bytes, so that 64 MiB are read at once at most.
@@ -42,7 +43,8 @@ const READING_UNIT_BYTES: usize = 512 << 10;
 
 const LARGE_BYTES: usize = 16 * 1024;
 
-/// At most this many connections wait until the caller has read their last reply. Others are closed at once.
+/// At most this many connections wait until the caller has read their last reply. Others are closed
+/// at once.
 const CLOSING_MAX: usize = 32;
 
 /// What the answers are made of.
@@ -89,8 +91,8 @@ enum Next<'a> {
 }
 
 impl Answers {
-    /// Answers the requests of a member, each within `limit`, which only a transfer of the store may exceed. If the
-    /// member gives its will, returns that with the connection.
+    /// Answers the requests of a member, each within `limit`, which only a transfer of the store
+    /// may exceed. If the member gives its will, returns that with the connection.
     pub(crate) async fn answer_all<S>(
         &self,
         mut connection: Connection<S>,
@@ -189,7 +191,8 @@ impl Answers {
             Reply::Refused(Refusal::Overloaded)
         };
 
-        // Older callers understand neither refusals nor the promise to stay open, and the oldest no failures.
+        // Older callers understand neither refusals nor the promise to stay open, and the oldest no
+        // failures.
         let is_current = header.callee.is_some();
         let (failed, reply) = match reply {
             Reply::Body(body) => (0, body),
@@ -253,7 +256,8 @@ impl Answers {
     async fn reply(&self, header: &RequestHeader, request: Request) -> Reply {
         Reply::Body(match request {
             Request::View => remote_view::encoded_reply(&self.name, &self.shared),
-            // As with datagrams, only members may write. One that has just joined sends its entries again.
+            // As with datagrams, only members may write. One that has just joined sends its entries
+            // again.
             Request::Store(message) if !message.updates.is_empty() && !self.is_member(header) => {
                 return Reply::Closed;
             }

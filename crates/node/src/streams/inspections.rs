@@ -1,7 +1,7 @@
 //! Answers inspectors: clients that read a node's view without being members.
 //!
-//! They have capacity of their own and take turns, so that no number of them costs the members a slot, or the node more
-//! than a small share of its time.
+//! They have capacity of their own and take turns, so that no number of them costs the members a
+//! slot, or the node more than a small share of its time.
 
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::view::history::HistoryDocument;
 /// At most this many inspectors wait for their turn or read their reply. Further ones are refused.
 const INSPECTORS_MAX: usize = 16;
 
-/// Minimum interval between two replies. A reply lists all members, so the interval grows with their number: 25 ms at
-/// 1,000 members.
+/// Minimum interval between two replies. A reply lists all members, so the interval grows with
+/// their number: 25 ms at 1,000 members.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_micros(20);
 
@@ -52,8 +52,8 @@ impl Inspections {
         self.room.try_acquire().ok()
     }
 
-    /// Waits for the next turn, and returns the encoded reply. `None` if the node is gone. `history` is the name of
-    /// the member whose history is wanted, or empty for all members.
+    /// Waits for the next turn, and returns the encoded reply. `None` if the node is gone.
+    /// `history` is the name of the member whose history is wanted, or empty for all members.
     pub(crate) async fn reply(
         &self,
         name: &Name,

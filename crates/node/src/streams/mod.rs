@@ -1,7 +1,8 @@
-//! The tasks that each serve one connection: they carry frames to and from the driver, or answer requests.
+//! The tasks that each serve one connection: they carry frames to and from the driver, or answer
+//! requests.
 //!
-//! A stream task knows nothing of the protocol. It asks the driver for the next [`StreamStep`], carries it
-//! out, and asks again.
+//! A stream task knows nothing of the protocol. It asks the driver for the next [`StreamStep`],
+//! carries it out, and asks again.
 
 pub(crate) mod faults;
 pub(crate) mod incoming;
@@ -37,7 +38,8 @@ use crate::transport::Transport;
 use crate::transport::cause::{Cause, Failure};
 use crate::transport::connection::{Connection, ConnectionError, StreamKeys};
 
-/// At most this many open streams in each direction. Further streams are refused and counted. Joins may open 256 more.
+/// At most this many open streams in each direction. Further streams are refused and counted. Joins
+/// may open 256 more.
 const STREAMS_MAX: usize = 128;
 
 /// A message from a stream task to the driver.
@@ -57,7 +59,8 @@ pub(crate) enum StreamInput<S> {
     Next { id: StreamId, reply: oneshot::Sender<StreamStep> },
     /// A frame arrived, and the task is ready for the next step.
     Frame { id: StreamId, frame: Vec<u8>, reply: oneshot::Sender<StreamStep> },
-    /// The stream ended before the engine closed it. `to` is the address, if this node has opened the stream.
+    /// The stream ended before the engine closed it. `to` is the address, if this node has opened
+    /// the stream.
     Ended { id: StreamId, to: Option<SocketAddr>, end: Failure },
     /// A stream or a request of this node is over.
     Dialled(Dialled),
@@ -107,7 +110,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         self.inputs.recv().await
     }
 
-    /// Opens a stream to a peer. Returns false if too many are open: `extra` more than the usual limit.
+    /// Opens a stream to a peer. Returns false if too many are open: `extra` more than the usual
+    /// limit.
     pub(crate) fn open<T: Transport<Stream = S>>(
         &mut self,
         open: StreamOpen,
@@ -142,10 +146,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
         self.unproven.full_until()
     }
 
-    /// Takes a connection from a peer. [`StreamInput::Accepted`] or [`StreamInput::Rejected`] follows.
+    /// Takes a connection from a peer. [`StreamInput::Accepted`] or [`StreamInput::Rejected`]
+    /// follows.
     ///
-    /// A peer that sends nothing keeps nobody out: it ends after a short timeout, or when many others
-    /// come. Returns true if such a connection was closed for this one.
+    /// A peer that sends nothing keeps nobody out: it ends after a short timeout, or when many
+    /// others come. Returns true if such a connection was closed for this one.
     pub(crate) fn accept(
         &mut self,
         from: SocketAddr,
@@ -347,7 +352,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> StreamTask<S> {
         }
     }
 
-    /// Carries out steps until the driver closes the stream. `largest_bytes` follows the frames received.
+    /// Carries out steps until the driver closes the stream. `largest_bytes` follows the frames
+    /// received.
     async fn carry_frames(
         &self,
         stream: &mut Connection<S>,

@@ -20,8 +20,9 @@ use crate::transport::cause::Failure;
 use crate::transport::connection::Connection;
 use crate::transport::meter::SENDER_PATIENCE;
 
-/// After a caller has given up, its connection waits for the late answer for this time, plus the time that the
-/// connection took to open. Closing the connection at once would make the next call wait for a handshake.
+/// After a caller has given up, its connection waits for the late answer for this time, plus the
+/// time that the connection took to open. Closing the connection at once would make the next call
+/// wait for a handshake.
 const LATE_ANSWER_TIME: Duration = Duration::from_secs(1);
 
 /// A request that ends without an answer after this time was stuck.
@@ -60,8 +61,8 @@ enum Unanswered {
 }
 
 impl Outgoing {
-    /// Opens a connection for a request, and carries further calls until it is old, fails, or must make room. `report`
-    /// is told how the first request went.
+    /// Opens a connection for a request, and carries further calls until it is old, fails, or must
+    /// make room. `report` is told how the first request went.
     pub(crate) async fn run<S>(
         self,
         dial: Dial,

@@ -1,8 +1,8 @@
 //! Bounds the accepted connections whose peers have not shown a key yet.
 //!
-//! In a burst of calls such connections prove themselves within a round trip, so further ones wait in the listener's
-//! backlog. Silent connections must not keep anybody out in that way. Once one has been silent for too long, each new
-//! connection closes the oldest, until the flood is over.
+//! In a burst of calls such connections prove themselves within a round trip, so further ones wait
+//! in the listener's backlog. Silent connections must not keep anybody out in that way. Once one
+//! has been silent for too long, each new connection closes the oldest, until the flood is over.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};

@@ -1,5 +1,5 @@
-//! The address syntax of all options: `HOST`, `HOST:PORT` or `:PORT`. An IPv6 address may have brackets. Each option
-//! supplies its own defaults for the part that is left out.
+//! The address syntax of all options: `HOST`, `HOST:PORT` or `:PORT`. An IPv6 address may have
+//! brackets. Each option supplies its own defaults for the part that is left out.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -12,7 +12,8 @@ pub const DEFAULT_PORT: u16 = 7946;
 pub const DEFAULT_BIND: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), DEFAULT_PORT);
 
-/// Loki and Thanos mark a name with this prefix if all its addresses are meant. For a seed, they always are.
+/// Loki and Thanos mark a name with this prefix if all its addresses are meant. For a seed, they
+/// always are.
 const DNS_PREFIX: &str = "dns+";
 
 pub(super) const INTERFACE_PREFIX: &str = "interface:";
@@ -28,7 +29,8 @@ pub struct Address<'a> {
 }
 
 impl<'a> Address<'a> {
-    /// Parses an address. Where both readings are valid, as in `::1:7001`, the last group is the port.
+    /// Parses an address. Where both readings are valid, as in `::1:7001`, the last group is the
+    /// port.
     ///
     /// # Errors
     /// Says what is wrong. The caller adds an example that suits its option.
@@ -133,7 +135,8 @@ pub fn host_port(text: &str) -> Result<String, String> {
             Err(format!("has no port from 1 to 65535 after the colon; {fix}"))
         }
         Address { host: Some(host), port } => Ok(join(host, port.unwrap_or(DEFAULT_PORT))),
-        // With loopback as the default, an empty variable in `$SEED:7946` would start a second cluster.
+        // With loopback as the default, an empty variable in `$SEED:7946` would start a second
+        // cluster.
         Address { host: None, port } => {
             let port = port.unwrap_or(DEFAULT_PORT);
             Err(format!("has no host; write host:port, or 127.0.0.1:{port} for this host"))

@@ -14,8 +14,8 @@ pub use advertised::{Advertised, Network};
 #[doc(hidden)]
 pub use redact::{redact, spare};
 
-/// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order mark. All
-/// line breaks become `\n`.
+/// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order
+/// mark. All line breaks become `\n`.
 ///
 /// # Errors
 /// The file cannot be read, is too large, or has another encoding.
@@ -47,8 +47,8 @@ pub fn decode(source: impl Read, bytes_max: u64) -> io::Result<String> {
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
-/// Like [`read`], for TOML. Web pages indent with no-break spaces, which TOML refuses and nobody sees. They become
-/// blanks, up to the first quote of each line.
+/// Like [`read`], for TOML. Web pages indent with no-break spaces, which TOML refuses and nobody
+/// sees. They become blanks, up to the first quote of each line.
 ///
 /// # Errors
 /// As [`read`].

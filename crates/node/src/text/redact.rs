@@ -21,18 +21,20 @@ const CUT_KEY_CHARS_MIN: usize = 32;
 /// A key ends with one of these characters, because its last two bits are zero.
 const LAST_KEY_CHARS: &[u8] = b"AEIMQUYcgkosw048";
 
-/// All but one in 10,000 keys have this many letters of each case. Names, paths and hexadecimal hashes rarely do.
+/// All but one in 10,000 keys have this many letters of each case. Names, paths and hexadecimal
+/// hashes rarely do.
 const LETTERS_PER_CASE_MIN: usize = 6;
 
-/// Beyond this many spared words, all are forgotten. Those that are still in use are soon spared again.
+/// Beyond this many spared words, all are forgotten. Those that are still in use are soon spared
+/// again.
 const SPARED_MAX: usize = 1 << 15;
 
-/// The ends of the words that [`redact`] leaves alone. The set belongs to the process, because errors and log lines are
-/// redacted far from any member table.
+/// The ends of the words that [`redact`] leaves alone. The set belongs to the process, because
+/// errors and log lines are redacted far from any member table.
 static SPARED: Mutex<BTreeSet<Box<str>>> = Mutex::new(BTreeSet::new());
 
-/// Declares that a text has no misplaced key: it is a member's name, or what a user's hook has printed. A ticket is never
-/// spared, because nothing else has its form.
+/// Declares that a text has no misplaced key: it is a member's name, or what a user's hook has
+/// printed. A ticket is never spared, because nothing else has its form.
 #[doc(hidden)]
 pub fn spare(text: &str) {
     for word in secrets(text).filter(|word| !text[word.start..].starts_with(TICKET_PREFIX)) {
@@ -53,7 +55,8 @@ fn end_of(secret: &str) -> &str {
     &secret[secret.len().saturating_sub(CUT_KEY_CHARS_MIN)..]
 }
 
-/// Replaces everything that has the form of an encryption key or of a ticket, unless it was [spared](spare).
+/// Replaces everything that has the form of an encryption key or of a ticket, unless it was
+/// [spared](spare).
 #[doc(hidden)]
 pub fn redact(text: &str) -> Cow<'_, str> {
     let mut redacted = String::new();
@@ -99,7 +102,8 @@ fn ticket_at(bytes: &[u8], underscore: usize) -> Option<Range<usize>> {
     (length >= TICKET_CHARS_MIN && has_capitals).then(|| start..before.len() + length)
 }
 
-/// The key at the end of a word of base64 characters. Only a key with its padding may follow a path.
+/// The key at the end of a word of base64 characters. Only a key with its padding may follow a
+/// path.
 fn key_in(bytes: &[u8], word: Range<usize>) -> Option<Range<usize>> {
     let key = word.start.max(word.end.saturating_sub(KEY_CHARS))..word.end;
     if key.len() < CUT_KEY_CHARS_MIN {

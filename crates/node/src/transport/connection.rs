@@ -96,8 +96,8 @@ impl From<NotOpened> for ConnectionError {
 }
 
 impl StreamKeys {
-    /// Tries the key of the datagrams first, then the others of the list. So a node joins members that
-    /// do not have its preferred key yet.
+    /// Tries the key of the datagrams first, then the others of the list. So a node joins members
+    /// that do not have its preferred key yet.
     pub(crate) fn of(sealer: &Sealer) -> StreamKeys {
         let keyring = sealer.keyring().clone();
         let ids = keyring.ids();
@@ -167,8 +167,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Takes a connection from a peer. A peer without a key of this node is told which keys this node
-    /// has.
+    /// Takes a connection from a peer. A peer without a key of this node is told which keys this
+    /// node has.
     pub(crate) async fn accept(
         keys: &StreamKeys,
         mut stream: S,
@@ -224,8 +224,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    /// Reads until `buffer` is full. Returns false if the peer closed the connection before the first
-    /// byte.
+    /// Reads until `buffer` is full. Returns false if the peer closed the connection before the
+    /// first byte.
     pub(crate) async fn read_exact(&mut self, buffer: &mut [u8]) -> Result<bool, ConnectionError> {
         while self.opened.len() < buffer.len() {
             if self.channel.is_none() {
@@ -252,7 +252,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(true)
     }
 
-    /// Reads and decrypts the next message, or the next bytes of a plain connection. Returns false if there are none.
+    /// Reads and decrypts the next message, or the next bytes of a plain connection. Returns false
+    /// if there are none.
     async fn open_message(&mut self) -> Result<bool, ConnectionError> {
         let Some(channel) = &mut self.channel else {
             // No message is shorter.

@@ -4,7 +4,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// A bounded queue of incoming datagrams or streams, for custom transports that receive them in background tasks.
+/// A bounded queue of incoming datagrams or streams, for custom transports that receive them in
+/// background tasks.
 #[derive(Debug)]
 pub struct Inbox<T> {
     queue: Mutex<VecDeque<T>>,
@@ -35,8 +36,8 @@ impl<T> Inbox<T> {
         }
     }
 
-    /// The number of items dropped because the queue was full. A custom transport should include this count in the
-    /// result of [`Transport::dropped`](crate::transport::Transport::dropped).
+    /// The number of items dropped because the queue was full. A custom transport should include
+    /// this count in the result of [`Transport::dropped`](crate::transport::Transport::dropped).
     pub fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
@@ -46,7 +47,8 @@ impl<T> Inbox<T> {
         self.queue().pop_front()
     }
 
-    /// Waits until the queue contains an item. This method is cancel safe. Only one task may wait at a time.
+    /// Waits until the queue contains an item. This method is cancel safe. Only one task may wait
+    /// at a time.
     pub async fn ready(&self) {
         while self.queue().is_empty() {
             self.arrived.notified().await;

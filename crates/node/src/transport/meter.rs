@@ -13,8 +13,8 @@ use tokio::time::{Instant, timeout_at};
 /// A message with more bytes than this takes a full-size packet on Ethernet.
 pub(crate) const PACKET_BYTES: usize = 1_500;
 
-/// A sender sees progress only when the kernel frees a large part of the send buffer, so it waits this many times as
-/// long as a receiver.
+/// A sender sees progress only when the kernel frees a large part of the send buffer, so it waits
+/// this many times as long as a receiver.
 pub(crate) const SENDER_PATIENCE: u32 = 3;
 
 /// No transfer takes longer. At 512 kbit/s, the largest reply of the store needs nine minutes.

@@ -1,12 +1,14 @@
 //! The port probe: whether a host refuses the datagrams that this node's pings travel in.
 //!
-//! Only a connected socket learns of ICMP's "port unreachable". A socket with a port of its own would start a new flow,
-//! which a stateful firewall may reject although the process behind it runs. So the probe shares the node's address
-//! and port. While it is open, it receives that peer's datagrams, and hands them back to the node.
+//! Only a connected socket learns of ICMP's "port unreachable". A socket with a port of its own
+//! would start a new flow, which a stateful firewall may reject although the process behind it
+//! runs. So the probe shares the node's address and port. While it is open, it receives that peer's
+//! datagrams, and hands them back to the node.
 //!
-//! The node's socket allows sharing only while the probe's socket binds. In that moment, another process that sets the
-//! same option could bind the port too. gVisor reads the option only when a socket binds, so there the port always
-//! allows sharing, unless fast crash detection is off. A second node is still refused, because the TCP port is not shared.
+//! The node's socket allows sharing only while the probe's socket binds. In that moment, another
+//! process that sets the same option could bind the port too. gVisor reads the option only when a
+//! socket binds, so there the port always allows sharing, unless fast crash detection is off. A
+//! second node is still refused, because the TCP port is not shared.
 
 use std::io;
 use std::net::{self, Ipv4Addr, SocketAddr};
@@ -18,7 +20,8 @@ use tokio::net::UdpSocket;
 use crate::transport::Inbox;
 use crate::transport::udp::configure_and_bind;
 
-/// Datagrams that probes have received, each with its source, and the errors of probes that could not share the port.
+/// Datagrams that probes have received, each with its source, and the errors of probes that could
+/// not share the port.
 pub(super) type Diverted = Inbox<io::Result<(Vec<u8>, SocketAddr)>>;
 
 /// A probe could not bind to the node's port. The node's own socket still works.
@@ -26,11 +29,12 @@ pub(super) type Diverted = Inbox<io::Result<(Vec<u8>, SocketAddr)>>;
 #[error("fast crash detection cannot share the node's UDP port: {0}")]
 pub(crate) struct PortNotShared(String);
 
-/// At most this many wait for the node. A probe ends at its first datagram, so there are rarely more than a few.
+/// At most this many wait for the node. A probe ends at its first datagram, so there are rarely
+/// more than a few.
 pub(super) const DIVERTED_MAX: usize = 256;
 
-/// Sends an empty datagram from the address of `own`. True if the host refuses it, and false if the peer sends anything
-/// or the system does not let two sockets share a port.
+/// Sends an empty datagram from the address of `own`. True if the host refuses it, and false if the
+/// peer sends anything or the system does not let two sockets share a port.
 pub(super) fn is_refused(
     own: &net::UdpSocket,
     to: SocketAddr,
@@ -60,8 +64,9 @@ pub(super) fn bind_own(local: SocketAddr, may_probe: bool) -> io::Result<Socket>
     bind(local, may_probe && *READS_SHARING_ONLY_AT_BIND)
 }
 
-/// A port that stays shared is not tested for other users. After a dual-stack probe has connected to an IPv4 address,
-/// gVisor keeps the IPv6 half of the port reserved for the life of the sandbox, so an exclusive bind fails there.
+/// A port that stays shared is not tested for other users. After a dual-stack probe has connected
+/// to an IPv4 address, gVisor keeps the IPv6 half of the port reserved for the life of the sandbox,
+/// so an exclusive bind fails there.
 fn bind(local: SocketAddr, stays_shared: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(local), Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_address(stays_shared)?;
@@ -79,8 +84,8 @@ static READS_SHARING_ONLY_AT_BIND: LazyLock<bool> = LazyLock::new(|| {
 /// A second socket at the address of `own`.
 fn share_port(own: &net::UdpSocket) -> io::Result<net::UdpSocket> {
     match bind_beside(own, Socket::set_reuse_address) {
-        // macOS and the BSDs share a unicast address only with `SO_REUSEPORT`. That is the second choice, because Linux
-        // spreads the datagrams of all peers over such sockets.
+        // macOS and the BSDs share a unicast address only with `SO_REUSEPORT`. That is the second
+        // choice, because Linux spreads the datagrams of all peers over such sockets.
         #[cfg(all(
             unix,
             not(any(target_os = "solaris", target_os = "illumos", target_os = "cygwin"))

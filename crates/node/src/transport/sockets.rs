@@ -65,8 +65,8 @@ impl Transport for Sockets {
         either!(self, transport => transport.accept().await)
     }
 
-    /// Both transports open streams alike. No sender of a UDP datagram is taken for a caller, because `Udp` drops
-    /// the flow information.
+    /// Both transports open streams alike. No sender of a UDP datagram is taken for a caller,
+    /// because `Udp` drops the flow information.
     fn connect(
         &self,
         to: SocketAddr,

@@ -1,19 +1,19 @@
 //! TCP alone, for networks that block UDP.
 //!
-//! Datagrams travel on connections that are kept while they are used, streams on connections of their
-//! own. The first byte tells them apart:
+//! Datagrams travel on connections that are kept while they are used, streams on connections of
+//! their own. The first byte tells them apart:
 //!
 //! ```text
 //!   'D' | port of the caller, u16 BE | length, u16 BE | datagram | length | datagram ...
 //!   anything else: a stream
 //! ```
-//! A datagram is dropped if its connection cannot take it at once, as UDP would. So a slow peer delays
-//! nobody.
+//! A datagram is dropped if its connection cannot take it at once, as UDP would. So a slow peer
+//! delays nobody.
 //!
-//! Neither the source address of a connection nor the port that its caller claims identifies a peer: behind a proxy or
-//! NAT many peers share both. So an accepted connection carries only the replies to its own datagrams, and datagrams
-//! for an address go over a connection that this node opened to that address. The port is sent because members of the
-//! first two releases read it.
+//! Neither the source address of a connection nor the port that its caller claims identifies a
+//! peer: behind a proxy or NAT many peers share both. So an accepted connection carries only the
+//! replies to its own datagrams, and datagrams for an address go over a connection that this node
+//! opened to that address. The port is sent because members of the first two releases read it.
 
 use std::collections::BTreeMap;
 use std::future::{Ready, ready};
@@ -46,17 +46,19 @@ const INBOX_MAX: usize = 4_096;
 /// At most this many connections for datagrams at once.
 const CONNECTIONS_MAX: usize = 4_096;
 
-/// A connection opens within this time, and its caller speaks within it. On Linux, a connection for datagrams is also
-/// closed if the peer's host does not acknowledge its bytes within this time.
+/// A connection opens within this time, and its caller speaks within it. On Linux, a connection for
+/// datagrams is also closed if the peer's host does not acknowledge its bytes within this time.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection for datagrams is closed after this time without one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A transport that uses only TCP. If one member of a cluster uses this transport, all members must use it.
+/// A transport that uses only TCP. If one member of a cluster uses this transport, all members must
+/// use it.
 ///
-/// Datagrams also travel over TCP connections. If a datagram arrives on an inbound connection, its sender address is
-/// not the peer's listening address. Use the sender address only for replies, and only while that connection is open.
+/// Datagrams also travel over TCP connections. If a datagram arrives on an inbound connection, its
+/// sender address is not the peer's listening address. Use the sender address only for replies, and
+/// only while that connection is open.
 #[derive(Debug)]
 pub struct Tcp {
     listener: TcpListener,
@@ -70,7 +72,8 @@ pub struct Tcp {
 struct Shared {
     datagrams: Inbox<(SocketAddr, Vec<u8>)>,
     streams: Inbox<(SocketAddr, TcpStream)>,
-    /// The connections for datagrams, by the address that this node called, or by [`caller_address`].
+    /// The connections for datagrams, by the address that this node called, or by
+    /// [`caller_address`].
     links: Mutex<BTreeMap<SocketAddr, mpsc::Sender<Vec<u8>>>>,
     /// The number of connections for datagrams that were accepted.
     accepted: AtomicU32,
@@ -96,7 +99,8 @@ impl Tcp {
         Ok(Tcp { listener, local, shared, connections: Mutex::default() })
     }
 
-    /// Runs a connection, unless too many are open. Its errors do not matter: the next datagram opens another one.
+    /// Runs a connection, unless too many are open. Its errors do not matter: the next datagram
+    /// opens another one.
     fn spawn(&self, connection: impl Future<Output = io::Result<()>> + Send + 'static) -> bool {
         let mut connections = self.connections.lock().unwrap_or_else(PoisonError::into_inner);
         while connections.try_join_next().is_some() {}
@@ -194,8 +198,9 @@ impl Shared {
     }
 }
 
-/// The address that stands for an accepted connection: its source, with the connection's number as the IPv6 flow
-/// information. That is 0 in the address of every member and seed, so a caller cannot pass for one of them.
+/// The address that stands for an accepted connection: its source, with the connection's number as
+/// the IPv6 flow information. That is 0 in the address of every member and seed, so a caller cannot
+/// pass for one of them.
 fn caller_address(source: SocketAddr, number: u32) -> SocketAddr {
     let ip = match source.ip() {
         IpAddr::V4(ip) => ip.to_ipv6_mapped(),
@@ -253,7 +258,8 @@ async fn carry(
     waiting: mpsc::Receiver<Vec<u8>>,
     shared: &Shared,
 ) -> io::Result<()> {
-    // Without this, datagrams would queue on a connection whose address or route is gone until it counts as idle.
+    // Without this, datagrams would queue on a connection whose address or route is gone until it
+    // counts as idle.
     #[cfg(target_os = "linux")]
     let _ = socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(OPEN_TIMEOUT));
     let (read, write) = stream.into_split();

@@ -21,11 +21,12 @@ const PORT_ATTEMPTS: usize = 32;
 /// less.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
-/// Requested UDP send buffer, which Linux doubles. By default, the datagrams that wait for one neighbor's ARP reply can take
-/// this much. A larger buffer would delay pings behind a slow link.
+/// Requested UDP send buffer, which Linux doubles. By default, the datagrams that wait for one
+/// neighbor's ARP reply can take this much. A larger buffer would delay pings behind a slow link.
 const SEND_BUFFER_BYTES: usize = 208 << 10;
 
-/// A silent stream sends a probe at this interval. Some firewalls forget a stream after four minutes.
+/// A silent stream sends a probe at this interval. Some firewalls forget a stream after four
+/// minutes.
 const KEEPALIVE: Duration = Duration::from_secs(120);
 
 const ACCEPT_BACKLOG: i32 = 1_024;
@@ -76,8 +77,8 @@ impl Udp {
     }
 
     fn receive_from_socket(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        // After a pause of this process, tokio may not know yet that datagrams are there. Then it does
-        // not call the closure. If it does, it learns from the error that all were read.
+        // After a pause of this process, tokio may not know yet that datagrams are there. Then it
+        // does not call the closure. If it does, it learns from the error that all were read.
         let mut asked = false;
         let received = self.udp.try_io(Interest::READABLE, || {
             asked = true;
@@ -151,8 +152,9 @@ impl Transport for Udp {
     }
 }
 
-/// Receives a datagram. On Windows, each datagram that was sent to a closed port makes a later receive fail with
-/// `ConnectionReset`. That is no fault of the socket, and datagrams may wait behind it.
+/// Receives a datagram. On Windows, each datagram that was sent to a closed port makes a later
+/// receive fail with `ConnectionReset`. That is no fault of the socket, and datagrams may wait
+/// behind it.
 fn skip_resets<T>(mut receive: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let is_reset = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionReset;
     let mut results = (0..RESETS_MAX).map(|_| receive());
@@ -171,8 +173,8 @@ fn is_default_source(source: IpAddr, to: SocketAddr) -> bool {
 
 pub(crate) async fn connect(source: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // Binding reserves an ephemeral port for all destinations and all processes of the host, until a minute after the
-    // connection has closed. Without it, a port serves many destinations.
+    // Binding reserves an ephemeral port for all destinations and all processes of the host, until
+    // a minute after the connection has closed. Without it, a port serves many destinations.
     if !source.is_unspecified()
         && source.is_ipv4() == to.is_ipv4()
         && !is_default_source(source, to)
@@ -195,8 +197,8 @@ pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Binds to all addresses of both families, if `address` is an unspecified one. Where the host has no
-/// IPv6, to those of IPv4.
+/// Binds to all addresses of both families, if `address` is an unspecified one. Where the host has
+/// no IPv6, to those of IPv4.
 pub(crate) fn on_all_families<T>(
     address: SocketAddr,
     bind: impl Fn(SocketAddr) -> io::Result<T>,

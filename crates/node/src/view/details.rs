@@ -1,7 +1,7 @@
 //! What a node tells an inspector in addition to its member table.
 //!
-//! The table travels as protobuf, which is several times smaller than its document. The rest is small, and travels as
-//! the documents that an agent serves, so that both sources show the same.
+//! The table travels as protobuf, which is several times smaller than its document. The rest is
+//! small, and travels as the documents that an agent serves, so that both sources show the same.
 
 use std::collections::BTreeMap;
 
@@ -85,8 +85,8 @@ fn has_observations(member: &Member) -> bool {
         || !member.accusations().is_empty()
 }
 
-/// A text is sent only if it was marked where it was made. Any other may quote a path, the contents of a file, a URL or
-/// the output of a command.
+/// A text is sent only if it was marked where it was made. Any other may quote a path, the contents
+/// of a file, a URL or the output of a command.
 fn for_inspector(problem: Problem) -> Problem {
     let kind = problem.kind.as_str();
     let message = match problem.known_kind() {

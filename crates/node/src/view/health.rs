@@ -14,13 +14,16 @@ use crate::stats::Condition;
 pub struct HealthView {
     /// Name of the node that produced this snapshot.
     pub node: String,
-    /// Whether the node has joined its cluster. If false, the other fields do not reflect the cluster's health.
+    /// Whether the node has joined its cluster. If false, the other fields do not reflect the
+    /// cluster's health.
     #[serde(default)]
     pub joined: bool,
-    /// The cluster's health level, based on the fraction of members that are up: `HEALTHY`, `DEGRADED`, `CRITICAL` or
-    /// `FAILED`. Failed members that are replaced do not count; `replaced_by` in `problems` names them.
+    /// The cluster's health level, based on the fraction of members that are up: `HEALTHY`,
+    /// `DEGRADED`, `CRITICAL` or `FAILED`. Failed members that are replaced do not count;
+    /// `replaced_by` in `problems` names them.
     pub level: String,
-    /// Live members as a fraction of live plus failed members, 0 to 1: `present / (present + missing)`.
+    /// Live members as a fraction of live plus failed members, 0 to 1:
+    /// `present / (present + missing)`.
     pub share: f64,
     /// Number of members that are alive or suspect, including the node itself.
     pub present: usize,
@@ -28,21 +31,22 @@ pub struct HealthView {
     pub suspect: usize,
     /// Number of failed members. A failed member counts until it returns or the cluster forgets it.
     pub missing: usize,
-    /// The likely reason why some members are down: `members_failed`, `cut_off` (network partition) or `isolated` (this
-    /// node receives nothing from any member). Null if no member is down.
+    /// The likely reason why some members are down: `members_failed`, `cut_off` (network partition)
+    /// or `isolated` (this node receives nothing from any member). Null if no member is down.
     pub cause: Option<String>,
-    /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
+    /// Number of peers that have the same view as this node. Counts only peers that this node has
+    /// recently heard from.
     pub agree: usize,
-    /// Number of peers whose member lists this node has compared with its own, using their recent heartbeats. The
-    /// `agree` field says how many of these lists match.
+    /// Number of peers whose member lists this node has compared with its own, using their recent
+    /// heartbeats. The `agree` field says how many of these lists match.
     pub of: usize,
     /// The node's local health score (Lifeguard): 0 is healthy, higher is worse.
     pub local_health: u8,
-    /// The node's own early-warning score, from 0 (healthy) to 100 (worst). Poor links, late timers and high load raise
-    /// the score.
+    /// The node's own early-warning score, from 0 (healthy) to 100 (worst). Poor links, late timers
+    /// and high load raise the score.
     pub warning: u8,
-    /// Names of the members whose health is degrading: their early-warning score is at least 50, on a scale from 0
-    /// (healthy) to 100 (worst).
+    /// Names of the members whose health is degrading: their early-warning score is at least 50, on
+    /// a scale from 0 (healthy) to 100 (worst).
     pub degrading: Vec<String>,
     /// The problems that the node has detected, with suggested remedies.
     #[serde(default)]
@@ -51,8 +55,8 @@ pub struct HealthView {
     pub contacts: Vec<ContactView>,
 }
 
-/// What a node has learned about one member from direct contact: load, link quality and early-warning score (a measure
-/// of degrading health).
+/// What a node has learned about one member from direct contact: load, link quality and
+/// early-warning score (a measure of degrading health).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ContactView {
@@ -60,9 +64,11 @@ pub struct ContactView {
     pub name: String,
     /// Time since the member was last heard from, in seconds.
     pub heard_s: f64,
-    /// Load that the member reports, in percent. Null if the node has no load report from the member.
+    /// Load that the member reports, in percent. Null if the node has no load report from the
+    /// member.
     pub load: Option<u8>,
-    /// The member's early-warning score, which measures degrading health from 0 (healthy) to 100 (worst).
+    /// The member's early-warning score, which measures degrading health from 0 (healthy) to 100
+    /// (worst).
     pub warning: u8,
     /// Link quality. Null if the node has not pinged the member recently.
     pub link: Option<LinkView>,
@@ -133,7 +139,8 @@ fn milliseconds(time: Duration) -> f64 {
 }
 
 impl ContactView {
-    /// Returns the load, health and link quality of each live member that `node` has recently heard from.
+    /// Returns the load, health and link quality of each live member that `node` has recently heard
+    /// from.
     pub fn all(node: &Node, members: &Members) -> Vec<ContactView> {
         let now = node.now();
         let contacts = node.contacts();

@@ -39,7 +39,8 @@ pub struct FailureDocument {
 }
 
 impl HistoryDocument {
-    /// The history of the member with this name, or of all members if it is empty. Takes long in a large cluster.
+    /// The history of the member with this name, or of all members if it is empty. Takes long in a
+    /// large cluster.
     pub(crate) fn of(node: &Node, name: &str) -> HistoryDocument {
         let mut report = ReportView::new(node.name(), &node.reliability());
         report.members.retain(|member| name.is_empty() || member.name == name);

@@ -5,17 +5,20 @@ use serde::{Deserialize, Serialize};
 /// At most this many names are listed per key.
 const NAMES_MAX: usize = 8;
 
-/// The state of key rotation: which encryption keys the live members hold, and which keys they use to encrypt.
+/// The state of key rotation: which encryption keys the live members hold, and which keys they use
+/// to encrypt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeysView {
     /// Number of live members.
     pub live: usize,
-    /// Each encryption key that at least one live member holds. The id `plain` stands for no encryption.
+    /// Each encryption key that at least one live member holds. The id `plain` stands for no
+    /// encryption.
     pub keys: Vec<KeyView>,
 }
 
-/// The rollout status of one encryption key: how many members have the key, and how many encrypt with it.
+/// The rollout status of one encryption key: how many members have the key, and how many encrypt
+/// with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct KeyView {
@@ -27,7 +30,8 @@ pub struct KeyView {
     pub used_by: usize,
     /// Names of up to eight live members that do not have this key.
     pub missing_on: Vec<String>,
-    /// Whether the key is safe to remove: no live member encrypts with it, and all live members share another key.
+    /// Whether the key is safe to remove: no live member encrypts with it, and all live members
+    /// share another key.
     pub removable: bool,
 }
 

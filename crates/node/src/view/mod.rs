@@ -1,5 +1,6 @@
-//! Serializable snapshots of a node's state. The `headcount` binary uses these types for its JSON output and HTTP API.
-//! Field names end in their unit, such as `_ms`. Later releases may add fields, but never remove any.
+//! Serializable snapshots of a node's state. The `headcount` binary uses these types for its JSON
+//! output and HTTP API. Field names end in their unit, such as `_ms`. Later releases may add
+//! fields, but never remove any.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -50,30 +51,34 @@ pub struct View {
     /// Name of the cluster. Empty if unknown.
     #[serde(default)]
     pub cluster: String,
-    /// Whether the node is part of its cluster. If not, `problems` says why, and the other fields may be out of date.
+    /// Whether the node is part of its cluster. If not, `problems` says why, and the other fields
+    /// may be out of date.
     #[serde(default)]
     pub joined: bool,
-    /// A hash of the list of live members, as 16 hexadecimal digits. Nodes that see the same members have the same
-    /// hash.
+    /// A hash of the list of live members, as 16 hexadecimal digits. Nodes that see the same
+    /// members have the same hash.
     pub view_id: String,
-    /// Number of peers that have the same view as this node. Counts only peers that this node has recently heard from.
+    /// Number of peers that have the same view as this node. Counts only peers that this node has
+    /// recently heard from.
     pub agree: usize,
-    /// Number of peers that this node has recently heard from. If 4 of 5 such peers see the same live members as this
-    /// node, the field `agree` is 4, and this field is 5.
+    /// Number of peers that this node has recently heard from. If 4 of 5 such peers see the same
+    /// live members as this node, the field `agree` is 4, and this field is 5.
     pub of: usize,
-    /// The length of the comparison window, in seconds. This node compares member lists only with peers that it has
-    /// heard from within this window. The result is in the fields `View::agree` and `View::of`.
+    /// The length of the comparison window, in seconds. This node compares member lists only with
+    /// peers that it has heard from within this window. The result is in the fields `View::agree`
+    /// and `View::of`.
     pub window_s: f64,
     /// Number of members that are alive or suspect.
     pub live: usize,
-    /// Number of members that failed and have not returned. They may be alive behind a network partition, with a
-    /// different view.
+    /// Number of members that failed and have not returned. They may be alive behind a network
+    /// partition, with a different view.
     pub failed_lately: usize,
-    /// Estimates what fraction of the members have a different member list than this node. The value is an upper bound
-    /// with 95 % confidence. Recently heard peers serve as the sample. Null if the sample is empty, or if any sampled
-    /// peer has a different list.
+    /// Estimates what fraction of the members have a different member list than this node. The
+    /// value is an upper bound with 95 % confidence. Recently heard peers serve as the sample. Null
+    /// if the sample is empty, or if any sampled peer has a different list.
     pub differing_at_most: Option<f64>,
-    /// The result of a census, which asks every live member for its view. Absent unless a census was requested.
+    /// The result of a census, which asks every live member for its view. Absent unless a census
+    /// was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub census: Option<CensusView>,
     /// All members, sorted by name. Failed members stay in the list until the cluster forgets them.
@@ -90,7 +95,8 @@ pub struct View {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct CensusView {
-    /// Number of members that have the same membership view as this node. The count includes this node.
+    /// Number of members that have the same membership view as this node. The count includes this
+    /// node.
     pub agree: usize,
     /// Number of members whose view differs from this node's view.
     pub differ: usize,
@@ -135,35 +141,39 @@ pub struct MemberView {
     /// How long the member has had this status, in seconds.
     #[serde(default)]
     pub since_s: f64,
-    /// Whether the member's application is ready for work: `starting`, `serving`, `draining` or `not_serving`.
+    /// Whether the member's application is ready for work: `starting`, `serving`, `draining` or
+    /// `not_serving`.
     pub serving: String,
     /// The member's failure zone. Empty if it has none.
     pub zone: String,
-    /// The member's generation, which increases when the member restarts or rejoins after a failure.
+    /// The member's generation, which increases when the member restarts or rejoins after a
+    /// failure.
     pub generation: u64,
-    /// The SWIM incarnation number: how many suspicions the member has refuted in its current `generation`. A new
-    /// generation begins when the member restarts or rejoins after a failure.
+    /// The SWIM incarnation number: how many suspicions the member has refuted in its current
+    /// `generation`. A new generation begins when the member restarts or rejoins after a failure.
     pub incarnation: u32,
     /// The member's tags.
     pub tags: BTreeMap<String, String>,
-    /// Why the member was suspected or declared failed. Null if the member's status is neither `suspect` nor `failed`.
+    /// Why the member was suspected or declared failed. Null if the member's status is neither
+    /// `suspect` nor `failed`.
     #[serde(default)]
     pub accusation: Option<AccusationView>,
-    /// Whether the member has just returned after a failure or repeated crashes. If true, do not give the member work
-    /// yet.
+    /// Whether the member has just returned after a failure or repeated crashes. If true, do not
+    /// give the member work yet.
     #[serde(default)]
     pub recovering: bool,
     /// True if this node cannot reach the member, although the member has not been declared failed.
     #[serde(default)]
     pub unreachable: bool,
-    /// Whether UDP is failing between this node and the member. If true, they communicate only over TCP.
+    /// Whether UDP is failing between this node and the member. If true, they communicate only over
+    /// TCP.
     #[serde(default)]
     pub datagrams_lost: bool,
     /// Names of the peers that report this member as unreachable.
     #[serde(default)]
     pub unreachable_from: Vec<String>,
-    /// The IP address of another process that is trying to use this member's name. Present only during such a name
-    /// conflict.
+    /// The IP address of another process that is trying to use this member's name. Present only
+    /// during such a name conflict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     pub namesake: Option<IpAddr>,
@@ -178,15 +188,16 @@ pub struct MemberView {
 pub struct ClaimView {
     /// How long ago the member's status changed, in seconds.
     pub ago_s: f64,
-    /// The new status: `suspect`, `failed` or `alive`. The value `alive` means that the member refuted a suspicion or
-    /// returned after a failure.
+    /// The new status: `suspect`, `failed` or `alive`. The value `alive` means that the member
+    /// refuted a suspicion or returned after a failure.
     pub status: String,
-    /// The generation number that the member had when its status changed. The generation increases each time the member
-    /// restarts, and each time it rejoins after a failure.
+    /// The generation number that the member had when its status changed. The generation increases
+    /// each time the member restarts, and each time it rejoins after a failure.
     pub generation: u64,
     /// The member's SWIM incarnation number when its status changed.
     pub incarnation: u32,
-    /// Why the member was suspected or declared failed. Null unless the `status` field is `suspect` or `failed`.
+    /// Why the member was suspected or declared failed. Null unless the `status` field is `suspect`
+    /// or `failed`.
     pub accusation: Option<AccusationView>,
 }
 
@@ -194,16 +205,18 @@ pub struct ClaimView {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AccusationView {
-    /// The name of the accuser: the member that raised the suspicion or declared the failure. If this node knows only
-    /// the accuser's id, the field holds the id. Null if this node knows neither the name nor the id.
+    /// The name of the accuser: the member that raised the suspicion or declared the failure. If
+    /// this node knows only the accuser's id, the field holds the id. Null if this node knows
+    /// neither the name nor the id.
     pub by: Option<String>,
-    /// Why the member was suspected or declared failed: `silent` (no answer), `refused` (port closed) or `link` (packet
-    /// loss). Null if unknown.
+    /// Why the member was suspected or declared failed: `silent` (no answer), `refused` (port
+    /// closed) or `link` (packet loss). Null if unknown.
     pub reason: Option<String>,
-    /// Time from the member's last ack until the member was suspected or declared failed, in seconds. Null if unknown.
+    /// Time from the member's last ack until the member was suspected or declared failed, in
+    /// seconds. Null if unknown.
     pub last_ack_s: Option<f64>,
-    /// Names of up to four members that confirmed the suspicion or failure. If a name is unknown, the start of the
-    /// member's id appears instead.
+    /// Names of up to four members that confirmed the suspicion or failure. If a name is unknown,
+    /// the start of the member's id appears instead.
     pub confirmed_by: Vec<String>,
 }
 
@@ -213,7 +226,8 @@ impl View {
         View::listing(node, &node.listing(), |_| true)
     }
 
-    /// The view without the members that failed longer ago and have no record any more, and without their problems.
+    /// The view without the members that failed longer ago and have no record any more, and without
+    /// their problems.
     #[doc(hidden)]
     pub fn recent(node: &Node, failed_within: Duration) -> View {
         View::listing(
@@ -235,8 +249,9 @@ impl View {
         }
     }
 
-    /// Builds a view using only a snapshot of the member list. The argument `node` is the name of the node that took
-    /// the snapshot, and the argument `now` is the current time on that node's clock.
+    /// Builds a view using only a snapshot of the member list. The argument `node` is the name of
+    /// the node that took the snapshot, and the argument `now` is the current time on that node's
+    /// clock.
     pub fn new(node: &str, members: &Members, now: Time) -> View {
         View::with_members(node, &Listing::new(members.clone(), Arc::default()), |_| true, now)
     }
@@ -285,8 +300,8 @@ impl MemberView {
         Some(MemberView::new(member, &Names::listed(&listing), node.now()))
     }
 
-    /// For each event, returns the affected member's state at the time of the event. Skips events that do not concern a
-    /// member.
+    /// For each event, returns the affected member's state at the time of the event. Skips events
+    /// that do not concern a member.
     pub fn of_events(node: &Node, events: &[Event]) -> Vec<MemberView> {
         let listing = node.listing();
         let now = node.now();
@@ -295,7 +310,8 @@ impl MemberView {
         about.map(|member| MemberView::new(member, &names, now)).collect()
     }
 
-    /// Returns labels to display next to the member's status, such as `unreachable`, `recovering` or `name conflict`.
+    /// Returns labels to display next to the member's status, such as `unreachable`, `recovering`
+    /// or `name conflict`.
     pub fn conditions(&self) -> Vec<&'static str> {
         [
             (self.recovering, "recovering"),
@@ -399,8 +415,9 @@ impl AccusationView {
     }
 }
 
-/// Formats a view id (the hash of a node's list of live members) as 16 hexadecimal digits. JSON output uses this string
-/// because a 64-bit number would lose precision in programs that parse numbers as floats.
+/// Formats a view id (the hash of a node's list of live members) as 16 hexadecimal digits. JSON
+/// output uses this string because a 64-bit number would lose precision in programs that parse
+/// numbers as floats.
 pub fn show_id(view_id: u64) -> String {
     format!("{view_id:016x}")
 }

@@ -18,14 +18,14 @@ pub struct RemoteDocument {
     pub view_id: String,
     /// All members in the remote member's view, sorted by name.
     pub members: Vec<MemberView>,
-    /// The peers that the remote member has recently heard from. The remote member does not report every field: `load`
-    /// is always null, and `warning` and `link.phi` are always 0.
+    /// The peers that the remote member has recently heard from. The remote member does not report
+    /// every field: `load` is always null, and `warning` and `link.phi` are always 0.
     pub contacts: Vec<ContactView>,
 }
 
 impl RemoteDocument {
-    /// Converts another member's view of the cluster into a serializable document. The parameter `node` is the local
-    /// node that fetched the view.
+    /// Converts another member's view of the cluster into a serializable document. The parameter
+    /// `node` is the local node that fetched the view.
     pub fn new(view: &RemoteView, node: &Node) -> RemoteDocument {
         RemoteDocument::at(view, node.now())
     }

@@ -1,4 +1,5 @@
-//! The load and uptime of members. [`View`](super::View) cannot gain fields, so documents have them next to it.
+//! The load and uptime of members. [`View`](super::View) cannot gain fields, so documents have them
+//! next to it.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ pub struct VitalsView {
 }
 
 impl VitalsView {
-    /// The vitals of `node` itself and of the alive members that have reported theirs to it, by name.
+    /// The vitals of `node` itself and of the alive members that have reported theirs to it, by
+    /// name.
     pub fn all(node: &Node) -> BTreeMap<String, VitalsView> {
         let members = node.members();
         let contacts = node.contacts();

@@ -293,8 +293,9 @@ async fn a_weak_handle_does_not_keep_its_node_running() {
     while events.next().await.is_some() {}
 }
 
-/// Takes the place of `node`. Answers the first call on each connection, with these bits in the length, and closes the
-/// connection when it has read the second. Returns the number of calls that it has read.
+/// Takes the place of `node`. Answers the first call on each connection, with these bits in the
+/// length, and closes the connection when it has read the second. Returns the number of calls that
+/// it has read.
 async fn answer_once_per_connection(members: &Members, node: &Node, bits: u32) -> Arc<AtomicUsize> {
     node.shutdown().await;
     let (port, calls) = (members.network.bind(node.address()), Arc::new(AtomicUsize::new(0)));

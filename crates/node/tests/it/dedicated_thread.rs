@@ -38,8 +38,8 @@ async fn until(condition: impl Fn() -> bool) {
     timeout(TEST_TIMEOUT, wait).await.expect("in time");
 }
 
-/// A reference that lives as long as the node's thread. That thread drops the handlers, and this handler then moves the
-/// reference into a thread-local variable.
+/// A reference that lives as long as the node's thread. That thread drops the handlers, and this
+/// handler then moves the reference into a thread-local variable.
 fn thread_life(node: &Node) -> Weak<()> {
     thread_local!(static KEPT: RefCell<Option<Arc<()>>> = const { RefCell::new(None) });
     struct Marker(Arc<()>);
@@ -57,7 +57,8 @@ fn thread_life(node: &Node) -> Weak<()> {
     life
 }
 
-/// A stopping node waits at most a second for its thread. Only the tests of real timing rely on that being enough.
+/// A stopping node waits at most a second for its thread. Only the tests of real timing rely on
+/// that being enough.
 async fn assert_thread_ended(life: &Weak<()>) {
     if cfg!(feature = "system-tests") {
         assert_eq!(life.strong_count(), 0);

@@ -1,4 +1,5 @@
-//! The store at the two ends of a node's life: what it has after the join, and what it hands over before it leaves.
+//! The store at the two ends of a node's life: what it has after the join, and what it hands over
+//! before it leaves.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -31,7 +31,8 @@ async fn regions(callers: &[&str], round_trip: Duration) -> Cluster {
     cluster
 }
 
-/// Starts calls at an even rate. Returns when the last one has started, with a task that yields the errors.
+/// Starts calls at an even rate. Returns when the last one has started, with a task that yields the
+/// errors.
 async fn offer(
     caller: &Node,
     per_second: u32,
@@ -114,7 +115,8 @@ async fn a_member_that_refuses_the_excess_of_several_callers_keeps_its_throughpu
         sleep(SECOND).await;
         body
     });
-    // Two callers get 154 slots of the member for one service, so the capacity is 154 calls per second.
+    // Two callers get 154 slots of the member for one service, so the capacity is 154 calls per
+    // second.
     let load = async |name| {
         offer(cluster.node(name), 154, 4, SECOND * 2).await;
         let measured = offer(cluster.node(name), 154, 5, SECOND * 2).await;
@@ -146,7 +148,8 @@ async fn a_call_that_finds_room_at_once_is_sent_however_slow_the_recent_answers_
     running.and(quick).expect("both are answered");
 }
 
-/// The deadlines end during the handshake, and while the answer is on its way. The calls outlast three connections.
+/// The deadlines end during the handshake, and while the answer is on its way. The calls outlast
+/// three connections.
 #[tokio::test(start_paused = true)]
 async fn only_the_first_call_fails_if_the_deadline_is_above_one_round_trip() {
     for (round_trip_ms, deadline_ms, pause_ms) in

@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 const SECOND: Duration = Duration::from_secs(1);
 const PEERS: [&str; 2] = ["b", "c"];
 
-/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded assigns none.
+/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded
+/// assigns none.
 fn go_on_alone(node: &Node) -> Assignment {
     match node.doubt() {
         None => node.assignment(|_| true),

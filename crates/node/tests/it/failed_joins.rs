@@ -43,7 +43,8 @@ const BOTH: &[bool] = &[false, true];
 const PLAIN: &[bool] = &[false];
 const ENCRYPTED: &[bool] = &[true];
 
-/// The fault, whether the node is encrypted, and the kind, a part of the message and a part of the remedy.
+/// The fault, whether the node is encrypted, and the kind, a part of the message and a part of the
+/// remedy.
 #[rustfmt::skip]
 const CASES: &[(Fault, &[bool], &str, &str, &str)] = &[
     (Fault::NothingListens, BOTH, "seed_refused", "nothing listens there", "start the seed"),

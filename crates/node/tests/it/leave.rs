@@ -16,7 +16,8 @@ fn encrypted(builder: Builder) -> Builder {
     builder.keys(Key::from_bytes([7; Key::BYTES]).to_text())
 }
 
-/// Serves `work`, which takes as many milliseconds as its request has bytes, and then writes to a shared map.
+/// Serves `work`, which takes as many milliseconds as its request has bytes, and then writes to a
+/// shared map.
 fn serve_work(node: &Node) {
     let store = node.store().clone();
     node.serve("work", move |body| {
@@ -193,7 +194,8 @@ async fn a_second_process_that_leaves_during_its_join_does_not_remove_the_owner_
     }
 }
 
-/// The seed answers only when the second process is already leaving, which then sends its leave in ordinary pings.
+/// The seed answers only when the second process is already leaving, which then sends its leave in
+/// ordinary pings.
 #[tokio::test(start_paused = true)]
 async fn a_second_process_that_leaves_while_its_seed_stalls_does_not_remove_the_owner_of_its_name()
 {

@@ -30,7 +30,8 @@ impl Write for Log {
 
 /// The JSON lines that this thread logs during `work`, with a line for each span that closes.
 async fn logged<T>(level: Level, work: impl Future<Output = T>) -> Vec<Value> {
-    // With a single dispatcher, `tracing` lets another test's thread decide whether a line is enabled.
+    // With a single dispatcher, `tracing` lets another test's thread decide whether a line is
+    // enabled.
     let _second = Dispatch::new(NoSubscriber::new());
     let log = Log::default();
     let writer = log.clone();

@@ -20,7 +20,8 @@ async fn the_window_of_a_delayed_stream_grows_to_4_mib() {
         cluster.node("n0").try_call("n1", "fetch", "").await.expect("it answers");
         round_trips.push(start.elapsed().as_millis() / ROUND_TRIP.as_millis());
     }
-    // The first call connects, and takes six round trips to reach the full window. The length precedes the 12 MiB.
+    // The first call connects, and takes six round trips to reach the full window. The length
+    // precedes the 12 MiB.
     assert_eq!(round_trips, [1 + 6 + 3, 4]);
 }
 

@@ -1,4 +1,5 @@
-//! Many calls at once: they wait for room, and neither stuck handlers nor dead members hold up anything else.
+//! Many calls at once: they wait for room, and neither stuck handlers nor dead members hold up
+//! anything else.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -320,8 +321,8 @@ fn next_hop(node: &Node, hops: &Bytes) -> Option<(&'static str, Bytes)> {
     (!hops.is_empty()).then(|| (next, hops.slice(1..)))
 }
 
-/// Starts 400 calls at each member. Each passes through five handlers of one service, one for each byte of "text" and
-/// the last.
+/// Starts 400 calls at each member. Each passes through five handlers of one service, one for each
+/// byte of "text" and the last.
 async fn call_around_the_ring(cluster: &Cluster) {
     let mut calls = Calls::new();
     for (caller, member) in [("n0", "n1"), ("n1", "n2"), ("n2", "n0")] {

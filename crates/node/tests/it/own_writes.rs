@@ -1,4 +1,5 @@
-//! A caller sees the effect of a call that has returned, although the driver runs on another thread.
+//! A caller sees the effect of a call that has returned, although the driver runs on another
+//! thread.
 
 use std::time::Duration;
 

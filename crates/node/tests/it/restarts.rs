@@ -1,4 +1,5 @@
-//! Members with state files stop and start in any order, without seeds, and become one cluster again.
+//! Members with state files stop and start in any order, without seeds, and become one cluster
+//! again.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,7 +13,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use tokio::time::sleep;
 
-/// Before a failure is noticed, before the file is written, after that, and after the records have expired.
+/// Before a failure is noticed, before the file is written, after that, and after the records have
+/// expired.
 const PAUSES_S: [u64; 4] = [0, 3, 25, 60];
 
 const TOMBSTONE_TTL: Duration = Duration::from_secs(30);

@@ -1,4 +1,5 @@
-//! The tests of membership, on each transport. They are compiled once. In memory, they run in virtual time.
+//! The tests of membership, on each transport. They are compiled once. In memory, they run in
+//! virtual time.
 
 use std::future::Future;
 use std::time::Duration;
@@ -81,7 +82,8 @@ on_each_transport! {
     quorum: a_leaving_node_loses_its_quorum_at_once;
 }
 
-// On sockets, these tests fail if the machine stalls for several periods, or if closed ports do not refuse.
+// On sockets, these tests fail if the machine stalls for several periods, or if closed ports do not
+// refuse.
 on_each_transport! {
     sockets: cfg(feature = "system-tests"), PERIOD;
     events: a_slow_reader_receives_a_gap_and_does_not_slow_the_protocol;

@@ -1,4 +1,5 @@
-//! Calls that wait for room: a pause fails none, and overload fails only the excess, however callers limit their time.
+//! Calls that wait for room: a pause fails none, and overload fails only the excess, however
+//! callers limit their time.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// `n0` serves `work`, which takes a millisecond for each byte. The service pauses after its first second.
+/// `n0` serves `work`, which takes a millisecond for each byte. The service pauses after its first
+/// second.
 async fn with_pause(pause_ms: u64) -> Cluster {
     let cluster = Cluster::start(3).await;
     let begin = Instant::now() + ms(1_000);
@@ -109,7 +111,8 @@ async fn repeating_refused_calls_under_the_callers_own_timeouts_keeps_the_throug
     assert!(a + b >= 154 * 8 / 10, "{a} and {b} per second");
 }
 
-/// Each worker's next call is the newest, so serving the newest first would starve the other workers for good.
+/// Each worker's next call is the newest, so serving the newest first would starve the other
+/// workers for good.
 #[tokio::test(start_paused = true)]
 async fn more_workers_than_slots_all_succeed_again_after_a_pause_beyond_their_timeouts() {
     let (cluster, mut workers) = (with_pause(3_000).await, JoinSet::new());

@@ -1,5 +1,5 @@
-//! Marks the rules that a test can switch off. Without the feature `planted-bugs`, there are no switches, and each
-//! condition is the constant `true`.
+//! Marks the rules that a test can switch off. Without the feature `planted-bugs`, there are no
+//! switches, and each condition is the constant `true`.
 
 #[cfg(feature = "planted-bugs")]
 mod planted;

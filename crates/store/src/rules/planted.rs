@@ -15,7 +15,8 @@ pub struct Rules {
     pub owner_forgets: bool,
     /// The owner keeps this many tombstones, and more if it has many keys.
     pub deletions_kept: usize,
-    /// An owner that was restored from a snapshot raises its revision past the revisions that its peers hold.
+    /// An owner that was restored from a snapshot raises its revision past the revisions that its
+    /// peers hold.
     pub resumed_owner_climbs: bool,
     /// Of two writes to an entry of a shared map, the later one wins.
     pub latest_wins: bool,

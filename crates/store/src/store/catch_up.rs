@@ -1,13 +1,14 @@
 //! How a member that has joined learns that it has caught up with its peers.
 //!
-//! The member sends its sketch, as a *question*, to one random peer after another. It needs one of two proofs from a
-//! peer that has itself caught up:
+//! The member sends its sketch, as a *question*, to one random peer after another. It needs one of
+//! two proofs from a peer that has itself caught up:
 //!
 //! - The peer finds no difference.
-//! - A full pull from the peer completes. This is needed under constant writes, when there is always a difference.
+//! - A full pull from the peer completes. This is needed under constant writes, when there is
+//!   always a difference.
 //!
-//! If no such peer answers, all members count as new, and a proof from any peer is enough. Elapsed time alone proves
-//! nothing. Nor does a session, which may have no data but that of its agent.
+//! If no such peer answers, all members count as new, and a proof from any peer is enough. Elapsed
+//! time alone proves nothing. Nor does a session, which may have no data but that of its agent.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ const ALL_NEW_AFTER: Duration = Duration::from_secs(10);
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Questions are cheap, so they get this long to succeed before a member requests a transfer as proof.
+/// Questions are cheap, so they get this long to succeed before a member requests a transfer as
+/// proof.
 const TRANSFER_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
@@ -78,7 +80,8 @@ impl Store {
         self.catch_up.is_done
     }
 
-    /// As [`Store::has_caught_up`], but also true for a member that has run for ten seconds and has never had a peer.
+    /// As [`Store::has_caught_up`], but also true for a member that has run for ten seconds and has
+    /// never had a peer.
     pub fn is_complete(&self, now: Time) -> bool {
         let is_alone = self.catch_up.joined.is_none() && self.exchange.peers.is_empty();
         self.has_caught_up() || is_alone && now.since(self.catch_up.started) >= ALL_NEW_AFTER

@@ -11,7 +11,8 @@ use crate::shared::SharedEntry;
 use crate::store::Store;
 
 impl Store {
-    /// The local digest of the item with this id. `None` if the item is unknown, or its owner is dead.
+    /// The local digest of the item with this id. `None` if the item is unknown, or its owner is
+    /// dead.
     pub(super) fn digest_by_id(&self, id: u64) -> Option<Held> {
         let member = MemberId::from_u64(id).and_then(|id| Some((id, self.members.get(&id)?)));
         match member.filter(|(_, member)| member.is_live) {
@@ -20,7 +21,8 @@ impl Store {
         }
     }
 
-    /// The local digest of an item. An unknown entry has revision 0. `None` for the keys of an unknown or dead process.
+    /// The local digest of an item. An unknown entry has revision 0. `None` for the keys of an
+    /// unknown or dead process.
     pub(super) fn local_digest(&self, item: Item) -> Option<Held> {
         let held = self.digest_by_id(item.id()).filter(|held| held.item == item);
         held.or(matches!(item, Item::Entry(_)).then_some(Held { item, revision: 0, sum: 0 }))
@@ -41,7 +43,8 @@ impl Store {
         }
     }
 
-    /// The ids in `range` of the shared entries and of the live members that have written keys, in ascending order.
+    /// The ids in `range` of the shared entries and of the live members that have written keys, in
+    /// ascending order.
     pub(super) fn ids(&self, range: &RangeInclusive<u64>) -> impl Iterator<Item = u64> {
         let members = self.members.range(member_ids(range));
         let live = members.filter(|(_, it)| it.is_live && it.content.revision() > 0);
@@ -54,8 +57,8 @@ impl Store {
         })
     }
 
-    /// The digests of the dead and forgotten members in `range`. A peer may already see them as live again, and would
-    /// otherwise send their full state.
+    /// The digests of the dead and forgotten members in `range`. A peer may already see them as
+    /// live again, and would otherwise send their full state.
     pub(super) fn digests_of_dead(
         &self,
         range: &RangeInclusive<u64>,
@@ -73,7 +76,8 @@ impl Store {
         self.sketch.symbols().iter().take(count).copied().collect()
     }
 
-    /// The local digests of the items that differ from a peer's sketch. `None` if there are too many to decode.
+    /// The local digests of the items that differ from a peer's sketch. `None` if there are too
+    /// many to decode.
     pub(super) fn differing(&mut self, theirs: &[Symbol]) -> Option<Vec<Held>> {
         let mut decoder = Decoder::new();
         decoder.extend(theirs, &self.symbols(theirs.len()));

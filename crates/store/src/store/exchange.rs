@@ -1,7 +1,8 @@
 //! Replication over datagrams. [`pull`](super::pull) has the large transfers.
 //!
 //! - Gossip: a member sends recent changes (*news*) to a few random peers, which forward them.
-//! - Anti-entropy: members whose checksums differ compare sketches, and exchange the items that differ.
+//! - Anti-entropy: members whose checksums differ compare sketches, and exchange the items that
+//!   differ.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -24,7 +25,8 @@ const GOSSIP_INTERVAL: Duration = Duration::from_millis(50);
 /// Each gossip message goes to this many random peers.
 const GOSSIP_FANOUT: usize = 4;
 
-/// This long after gossiping changes, a member gossips their digests, so that peers that missed a change ask for it.
+/// This long after gossiping changes, a member gossips their digests, so that peers that missed a
+/// change ask for it.
 const REMINDER_AFTER: Duration = Duration::from_millis(150);
 
 /// The minimum time between two sketch comparisons that this member starts.
@@ -79,8 +81,9 @@ impl Exchange {
         }
     }
 
-    /// Sends a message to a few random peers. It skips unreachable peers, unless no other is left: a datagram that waits
-    /// for ARP takes room in the socket's send buffer, which the pings to healthy members need.
+    /// Sends a message to a few random peers. It skips unreachable peers, unless no other is left:
+    /// a datagram that waits for ARP takes room in the socket's send buffer, which the pings to
+    /// healthy members need.
     fn gossip(&mut self, message: &Message) {
         let mut skipped = Vec::new();
         if self.unreachable.len() < self.peers.len() {
@@ -171,8 +174,8 @@ impl Store {
         message.is_news.then_some(message)
     }
 
-    /// Starts a rate-limited comparison with a peer. Call it when the checksum in the peer's heartbeat differs from
-    /// [`Store::sum`].
+    /// Starts a rate-limited comparison with a peer. Call it when the checksum in the peer's
+    /// heartbeat differs from [`Store::sum`].
     pub fn differs_from(&mut self, now: Time, peer: MemberId) {
         if now >= self.exchange.next_comparison && self.is_member() {
             self.exchange.next_comparison = now + COMPARE_INTERVAL;
@@ -204,8 +207,9 @@ impl Store {
             let Some(own) = self.local_digest(theirs.item) else { continue };
             self.differences.compare(now, (self.own.member, own), (peer, *theirs));
             if message.more {
-                // The digest announces an update that is too large for a datagram. Do not reply with a newer digest:
-                // the two members would keep answering each other for as long as the writes continue.
+                // The digest announces an update that is too large for a datagram. Do not reply
+                // with a newer digest: the two members would keep answering each other for as long
+                // as the writes continue.
                 wanted.extend(own.lacks(theirs).then_some(own));
                 continue;
             }
@@ -216,7 +220,8 @@ impl Store {
             } else if update.is_none()
                 && (message.confirm || is_owner(peer, theirs) && own != *theirs)
             {
-                // A digest that differs from its own shows an owner that it was restored from a snapshot.
+                // A digest that differs from its own shows an owner that it was restored from a
+                // snapshot.
                 reply.push_held(own);
             }
             if let Some(update) = update {
@@ -248,8 +253,8 @@ impl Store {
         received
     }
 
-    /// If `theirs` is a digest of this process's keys, records it as the peer's confirmation, or detects from it that
-    /// this process was restored from a snapshot.
+    /// If `theirs` is a digest of this process's keys, records it as the peer's confirmation, or
+    /// detects from it that this process was restored from a snapshot.
     pub(super) fn check_digest_of_own_keys(&mut self, peer: Option<MemberId>, theirs: &Held) {
         if theirs.item != Item::Keys(self.own) || theirs.revision == 0 {
             return;
@@ -264,7 +269,8 @@ impl Store {
         }
     }
 
-    /// Whether the peer `process` has confirmed that it holds the local keys at `revision` or later.
+    /// Whether the peer `process` has confirmed that it holds the local keys at `revision` or
+    /// later.
     pub fn has_confirmed(&self, process: Owner, revision: u64) -> bool {
         let member = self.members.get(&process.member).filter(|it| it.instance == process.instance);
         member.map_or(0, |member| member.confirmed) >= revision

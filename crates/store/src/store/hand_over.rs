@@ -1,5 +1,5 @@
-//! Hands the entries of shared maps to the remaining peers before a graceful leave, and checks that a member that has
-//! rejoined has the entries again.
+//! Hands the entries of shared maps to the remaining peers before a graceful leave, and checks that
+//! a member that has rejoined has the entries again.
 
 use headcount_state::sort::set_of;
 
@@ -9,9 +9,9 @@ use crate::news::Builder;
 use crate::store::Store;
 use crate::store::pull::{DIGESTS_MAX, REPLY_BYTES, SYMBOLS_MAX};
 
-/// Generates the requests that hand shared entries to one peer, newest first. A request lists digests, the reply names
-/// the entries that the peer lacks, and the following requests carry those entries. The peer passes each request to
-/// [`Store::answer_at`].
+/// Generates the requests that hand shared entries to one peer, newest first. A request lists
+/// digests, the reply names the entries that the peer lacks, and the following requests carry those
+/// entries. The peer passes each request to [`Store::answer_at`].
 #[derive(Clone, Debug)]
 pub struct HandOver {
     /// The ids that no request has listed yet, oldest first.
@@ -36,8 +36,9 @@ impl HandOver {
         (!unlisted.is_empty()).then_some(HandOver { unlisted, lacked: Vec::new() })
     }
 
-    /// Skips the entries that the peer already has, according to its reply to [`Store::comparison`]. The requests then
-    /// grow with the difference, not with the maps. Skips nothing for older releases, which reply without a sketch.
+    /// Skips the entries that the peer already has, according to its reply to
+    /// [`Store::comparison`]. The requests then grow with the difference, not with the maps. Skips
+    /// nothing for older releases, which reply without a sketch.
     #[doc(hidden)]
     pub fn skip_equal(&mut self, store: &mut Store, reply: &Message) {
         if (1..=SYMBOLS_MAX).contains(&reply.symbols.len())
@@ -48,7 +49,8 @@ impl HandOver {
         }
     }
 
-    /// The next request, given the reply to the previous one. `None` once the peer has been given everything.
+    /// The next request, given the reply to the previous one. `None` once the peer has been given
+    /// everything.
     pub fn next_request(&mut self, store: &Store, reply: Option<&Message>) -> Option<Message> {
         self.next_page(store, reply, REPLY_BYTES)
     }
@@ -81,13 +83,15 @@ impl HandOver {
 }
 
 impl Store {
-    /// Builds a request that compares this store's sketch with a peer's. It can find about 700 differences.
+    /// Builds a request that compares this store's sketch with a peer's. It can find about 700
+    /// differences.
     #[doc(hidden)]
     pub fn comparison(&mut self) -> Message {
         Message { symbols: self.symbols(SYMBOLS_MAX), confirm: true, ..Message::default() }
     }
 
-    /// Whether this member now holds every entry that a peer had when it replied to [`Store::comparison`].
+    /// Whether this member now holds every entry that a peer had when it replied to
+    /// [`Store::comparison`].
     #[doc(hidden)]
     pub fn has_entries_of(&self, reply: &Message) -> bool {
         !reply.more && self.lacked_entries(&reply.held).next().is_none()

@@ -1,5 +1,5 @@
-//! Detects stalled replication. Replicas always differ during writes, so a difference counts only if the member that is
-//! behind stays at the same revision.
+//! Detects stalled replication. Replicas always differ during writes, so a difference counts only
+//! if the member that is behind stays at the same revision.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -72,8 +72,8 @@ impl Differences {
 }
 
 impl Store {
-    /// This member's longest lag or, if it has none, the longest lag of a peer. Nothing signals the end of a lag, so
-    /// poll this method.
+    /// This member's longest lag or, if it has none, the longest lag of a peer. Nothing signals the
+    /// end of a lag, so poll this method.
     pub fn lag(&self, now: Time) -> Option<Lag> {
         let live_name = |id| Some(self.members.get(&id).filter(|it| it.is_live)?.name.clone());
         let lasting = self.differences.0.iter().filter(|(_, difference)| {

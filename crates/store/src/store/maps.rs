@@ -12,7 +12,8 @@ use crate::rules::holds;
 use crate::shared::{MapName, SharedEntry};
 use crate::store::{Received, Store};
 
-/// An entry whose timestamp is further in the future than this is refused, because its writer's clock must be wrong.
+/// An entry whose timestamp is further in the future than this is refused, because its writer's
+/// clock must be wrong.
 const AHEAD_MAX: Duration = Duration::from_secs(3_600);
 
 /// A smaller backward step of the clock is jitter, and not worth a scan of all entries.
@@ -22,8 +23,9 @@ const CORRECTION_MIN_MS: u64 = 1_000;
 const TOMBSTONE_LIMIT_DIVISOR: usize = 4;
 
 impl Store {
-    /// Sets the Unix time in milliseconds. If the clock steps back, timestamps that end up more than an hour ahead move
-    /// back with it. Otherwise no peer would accept those entries, and no write could replace them.
+    /// Sets the Unix time in milliseconds. If the clock steps back, timestamps that end up more
+    /// than an hour ahead move back with it. Otherwise no peer would accept those entries, and no
+    /// write could replace them.
     pub fn set_unix_time(&mut self, now: Time, unix_ms: u64) {
         let back_ms = self.shared.unix_ms(now).saturating_sub(unix_ms);
         self.shared.set_unix_time(now, unix_ms);
@@ -44,11 +46,13 @@ impl Store {
         }
     }
 
-    /// Writes an entry of a shared map, or deletes it if `value` is `None`. The timestamp `written_ms` defaults to the
-    /// current time. Returns whether this is the latest write; if not, nothing changes.
+    /// Writes an entry of a shared map, or deletes it if `value` is `None`. The timestamp
+    /// `written_ms` defaults to the current time. Returns whether this is the latest write; if not,
+    /// nothing changes.
     ///
     /// # Errors
-    /// The key, the value or all maps exceed the [`Limits`](crate::Limits), or the time is more than an hour ahead.
+    /// The key, the value or all maps exceed the [`Limits`](crate::Limits), or the time is more
+    /// than an hour ahead.
     pub fn put(
         &mut self,
         now: Time,
@@ -92,7 +96,8 @@ impl Store {
         self.limits.shared_bytes.saturating_sub(self.shared.bytes())
     }
 
-    /// Stores an entry, unless it has expired, is too far in the future, or loses to the stored write.
+    /// Stores an entry, unless it has expired, is too far in the future, or loses to the stored
+    /// write.
     pub(super) fn merge(&mut self, now: Time, entry: &SharedEntry) -> Received {
         let id = entry.id();
         let unix_ms = self.shared.unix_ms(now);

@@ -40,7 +40,8 @@ pub enum Received {
     Applied,
     /// This member already has that revision or a later one.
     Old,
-    /// The delta builds on content that this member does not have. A pull fetches the missing changes.
+    /// The delta builds on content that this member does not have. A pull fetches the missing
+    /// changes.
     Behind,
     /// The delta exceeds this member's limits. All members must have the same limits.
     Refused,
@@ -84,14 +85,16 @@ pub(crate) struct Member {
     needs_full_state: bool,
     /// Number of the last change, in [`Store::changes`].
     pub(crate) changed: u64,
-    /// Number of the last change that replaced all keys. A watch that has not seen that change resets.
+    /// Number of the last change that replaced all keys. A watch that has not seen that change
+    /// resets.
     pub(crate) replaced: u64,
     /// The revision of this process's keys that the member has confirmed.
     confirmed: u64,
 }
 
 impl Store {
-    /// Creates an empty store for a process that starts at `now`. `seed` determines all random choices.
+    /// Creates an empty store for a process that starts at `now`. `seed` determines all random
+    /// choices.
     pub fn new(now: Time, name: &Name, instance: Instance, limits: Limits, seed: u64) -> Store {
         let own = Owner { member: name.id(), instance };
         let mut store = Store {
@@ -122,16 +125,16 @@ impl Store {
         self.rules = rules;
     }
 
-    /// Sets a member's current process, and whether it is live. The keys of its previous process are no longer visible.
-    /// The keys of a failed member are kept, because it may return.
+    /// Sets a member's current process, and whether it is live. The keys of its previous process
+    /// are no longer visible. The keys of a failed member are kept, because it may return.
     pub fn set_member(&mut self, name: &Name, instance: Instance, is_live: bool) {
         if name.id() != self.own.member {
             self.put_member(name, instance, is_live);
         }
     }
 
-    /// Sets whether this process is a member, which it is not while another process holds its name. Its keys are
-    /// visible only while it is a member.
+    /// Sets whether this process is a member, which it is not while another process holds its name.
+    /// Its keys are visible only while it is a member.
     pub fn set_is_member(&mut self, is_member: bool) {
         if is_member != self.is_member() {
             let id = self.own.member;
@@ -180,7 +183,8 @@ impl Store {
         self.forgotten.add(member.owner(id), member.name, member.content);
     }
 
-    /// Changes this process's instance id, after its machine was cloned or restored from a snapshot. Its keys are kept.
+    /// Changes this process's instance id, after its machine was cloned or restored from a
+    /// snapshot. Its keys are kept.
     pub fn set_own_instance(&mut self, instance: Instance) {
         if instance != self.own.instance {
             self.own.instance = instance;
@@ -190,8 +194,8 @@ impl Store {
         }
     }
 
-    /// Copies from `other` the keys of the processes that both stores know, without gossiping them. Call it on a new
-    /// store. The stores share memory until a key changes.
+    /// Copies from `other` the keys of the processes that both stores know, without gossiping them.
+    /// Call it on a new store. The stores share memory until a key changes.
     pub fn bootstrap_from(&mut self, other: &Store) {
         let own = self.own.member;
         for (id, theirs) in other.members.iter().filter(|(id, _)| **id != own) {
@@ -210,7 +214,8 @@ impl Store {
         gone.into_iter().for_each(|id| self.remove_member(id));
     }
 
-    /// Removes a member that the member table has forgotten. Its keys are restored if the same process returns soon.
+    /// Removes a member that the member table has forgotten. Its keys are restored if the same
+    /// process returns soon.
     pub fn remove_member(&mut self, id: MemberId) {
         if id != self.own.member
             && let Some(member) = self.members.remove(&id)
@@ -229,7 +234,8 @@ impl Store {
         self.members.get(&MemberId::of(member)).filter(|member| member.is_live)?.content.get(key)
     }
 
-    /// The keys of a process, live or not. Empty unless it is the current process of a known member.
+    /// The keys of a process, live or not. Empty unless it is the current process of a known
+    /// member.
     pub fn keys_of(&self, owner: Owner) -> Keys {
         let member = self.members.get(&owner.member).filter(|it| it.instance == owner.instance);
         member.map(|member| Keys::of(&member.content)).unwrap_or_default()
@@ -252,7 +258,8 @@ impl Store {
         live.map(|(id, member)| member.held(*id))
     }
 
-    /// The digests of the live members' keys and shared entries that changed since [`Store::last_change`] was `change`.
+    /// The digests of the live members' keys and shared entries that changed since
+    /// [`Store::last_change`] was `change`.
     pub fn held_since(&self, change: u64) -> impl Iterator<Item = Held> {
         let members = self.changes.range(change + 1..).filter_map(|(_, id)| {
             self.members.get_key_value(id).filter(|(_, member)| member.is_live)
@@ -267,7 +274,8 @@ impl Store {
         self.members.len()
     }
 
-    /// The local *change number*, which increases with each change to a key, a shared entry or a member.
+    /// The local *change number*, which increases with each change to a key, a shared entry or a
+    /// member.
     pub fn last_change(&self) -> u64 {
         self.last_change
     }
@@ -282,7 +290,8 @@ impl Store {
         self.members[&self.own.member].is_live
     }
 
-    /// A checksum of the live members' keys and the shared entries. It is equal on members that have converged.
+    /// A checksum of the live members' keys and the shared entries. It is equal on members that
+    /// have converged.
     pub fn sum(&self) -> u32 {
         self.checksum
     }
@@ -297,7 +306,8 @@ impl Store {
             return Received::Stranger;
         }
 
-        // An owner that was restored from a snapshot may have reused this revision for different content.
+        // An owner that was restored from a snapshot may have reused this revision for different
+        // content.
         let replaces = member.needs_full_state && delta.from == 0 && delta.to == before;
         if delta.to <= before && holds!(rules, revisions_rise) && !replaces {
             return Received::Old;
@@ -325,8 +335,9 @@ impl Store {
         if applied { Received::Applied } else { Received::Behind }
     }
 
-    /// Handles a peer's `revision` of this process's keys that this process never wrote, or wrote with different
-    /// content. This process must have been restored from a snapshot, so it skips past that revision.
+    /// Handles a peer's `revision` of this process's keys that this process never wrote, or wrote
+    /// with different content. This process must have been restored from a snapshot, so it skips
+    /// past that revision.
     fn recover_from_restore(&mut self, revision: u64) {
         if holds!(self.rules, resumed_owner_climbs) {
             let id = self.own.member;
@@ -353,7 +364,8 @@ impl Store {
         &self.members[&self.own.member].content
     }
 
-    /// Applies `change` to a member, and updates the sketch and the change numbers. Does nothing for an unknown member.
+    /// Applies `change` to a member, and updates the sketch and the change numbers. Does nothing
+    /// for an unknown member.
     fn change<R: Default>(&mut self, id: MemberId, change: impl FnOnce(&mut Member) -> R) -> R {
         let Some(member) = self.members.get_mut(&id) else { return R::default() };
         self.last_change += 1;
@@ -433,7 +445,8 @@ impl Member {
         Owner { member: id, instance: self.instance }
     }
 
-    /// The sketch element. `None` for a dead member, because its keys are hidden and some peers do not know it.
+    /// The sketch element. `None` for a dead member, because its keys are hidden and some peers do
+    /// not know it.
     fn element(&self, id: MemberId) -> Option<SketchElement> {
         self.held(id).element().filter(|_| self.is_live)
     }

@@ -48,13 +48,15 @@ impl Batch {
     }
 }
 
-/// Identifies the write that gave a key its current value. Revisions are never reused, even after a restart.
+/// Identifies the write that gave a key its current value. Revisions are never reused, even after a
+/// restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRevision {
-    /// The instance id of the process that wrote the value. An instance id is a random id that identifies one start of
-    /// a process.
+    /// The instance id of the process that wrote the value. An instance id is a random id that
+    /// identifies one start of a process.
     pub instance: Instance,
-    /// The sequence number of the write that gave the key its value. Each process numbers its own writes.
+    /// The sequence number of the write that gave the key its value. Each process numbers its own
+    /// writes.
     pub revision: u64,
 }
 
@@ -111,8 +113,8 @@ impl Store {
         Ok(self.write_own(changes))
     }
 
-    /// Compare-and-swap: applies a batch if this member's `key` has the `expected` revision, where `None` means that
-    /// the key must not exist. Returns the key's revision after the write.
+    /// Compare-and-swap: applies a batch if this member's `key` has the `expected` revision, where
+    /// `None` means that the key must not exist. Returns the key's revision after the write.
     ///
     /// # Errors
     /// [`Error::Changed`] if the key has another revision. Else as [`Store::write`].
@@ -133,8 +135,8 @@ impl Store {
     /// Publishes a message to all members that have subscribed to the topic.
     ///
     /// # Errors
-    /// [`Error::TooFast`] after 64 messages in five seconds. [`Error`] if the topic, the message or all keys of this
-    /// member are too long.
+    /// [`Error::TooFast`] after 64 messages in five seconds. [`Error`] if the topic, the message or
+    /// all keys of this member are too long.
     pub fn publish(&mut self, now: Time, topic: &str, content: &[u8]) -> Result<(), Error> {
         self.check_entry(topic, None)?;
         let (key, value) = self.sent.next(now, self.own.instance, topic, content)?;
@@ -180,7 +182,8 @@ impl Store {
         if bytes > max { Err(Error::Value { key: key.to_owned(), bytes, max }) } else { Ok(()) }
     }
 
-    /// Checks a batch against the limits. If needed, extends the batch to delete old messages until it fits.
+    /// Checks a batch against the limits. If needed, extends the batch to delete old messages until
+    /// it fits.
     fn make_room(&self, now: Time, batch: &mut Batch, is_message: bool) -> Result<(), Error> {
         let own = self.own();
         let bytes_of = |key: &str, value: Option<&Bytes>| value.map_or(0, |_| size(key, value));

@@ -1,4 +1,5 @@
-//! Pulls data that is too large for datagrams over streams. The receiver sets the pace, which provides backpressure.
+//! Pulls data that is too large for datagrams over streams. The receiver sets the pace, which
+//! provides backpressure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,8 +14,8 @@ use crate::news::Builder;
 use crate::store::sources::Sources;
 use crate::store::{Received, Store};
 
-/// A reply has about this many bytes at most. The caller asks again for the rest. Each request costs a handshake
-/// and a list of items, so smaller replies would slow down distant members.
+/// A reply has about this many bytes at most. The caller asks again for the rest. Each request
+/// costs a handshake and a list of items, so smaller replies would slow down distant members.
 pub(super) const REPLY_BYTES: usize = 1 << 20;
 
 /// A rate-limited pull starts only while fewer requests than this are in flight.
@@ -38,8 +39,8 @@ const SKETCH_THRESHOLD: usize = 400;
 /// A request lists at most this many items.
 pub(super) const DIGESTS_MAX: usize = 16_384;
 
-/// The number of sketch symbols in a request: enough to decode about 170 differences. If decoding fails, the next
-/// request has four times as many.
+/// The number of sketch symbols in a request: enough to decode about 170 differences. If decoding
+/// fails, the next request has four times as many.
 const SYMBOLS: usize = 256;
 pub(super) const SYMBOLS_MAX: usize = 1_024;
 
@@ -50,11 +51,14 @@ pub(super) struct Pulls {
     pub(super) sources: Sources,
     /// The earliest time of the next request for single items.
     next: Time,
-    /// The earliest time of the next full pull. It is separate, so that steady gossip cannot starve a new member.
+    /// The earliest time of the next full pull. It is separate, so that steady gossip cannot starve
+    /// a new member.
     next_full: Time,
-    /// The items that peers have announced, by id. Each stays until it changes here, or its announcer has been asked.
+    /// The items that peers have announced, by id. Each stays until it changes here, or its
+    /// announcer has been asked.
     wanted: BTreeMap<u64, Wanted>,
-    /// Whether an announcement or a reply has arrived since the last attempt to ask for `wanted` failed.
+    /// Whether an announcement or a reply has arrived since the last attempt to ask for `wanted`
+    /// failed.
     may_resume: bool,
     /// Whether this member has started its first full pull.
     has_begun: bool,
@@ -77,8 +81,8 @@ enum Pull {
     Items { ids: BTreeSet<u64>, is_news: bool, began: Time },
     /// A sketch comparison with this many symbols.
     Differences(usize),
-    /// All items with ids in `range`. The current request covers the ids up to `asked`. If `is_proof` is set, this
-    /// member has caught up once it has received the whole range.
+    /// All items with ids in `range`. The current request covers the ids up to `asked`. If
+    /// `is_proof` is set, this member has caught up once it has received the whole range.
     Range { range: RangeInclusive<u64>, asked: u64, is_proof: bool, began: Time },
 }
 
@@ -136,8 +140,9 @@ impl Store {
         self.resume_pulls(now);
     }
 
-    /// Requests all wanted items from the peer that announced the newest, because it probably has the older items too.
-    /// The announcer of an overdue item takes priority, or two members could keep asking only each other.
+    /// Requests all wanted items from the peer that announced the newest, because it probably has
+    /// the older items too. The announcer of an overdue item takes priority, or two members could
+    /// keep asking only each other.
     pub(super) fn resume_pulls(&mut self, now: Time) {
         if self.exchange.pulls.due().is_none_or(|due| now < due) {
             return;
@@ -166,8 +171,8 @@ impl Store {
         );
     }
 
-    /// Starts a *full pull*, of everything that this member lacks. The first full pull is divided among many peers,
-    /// because any peer has the data that a new member needs.
+    /// Starts a *full pull*, of everything that this member lacks. The first full pull is divided
+    /// among many peers, because any peer has the data that a new member needs.
     pub(super) fn pull_all(&mut self, now: Time, peer: MemberId) {
         if now < self.exchange.pulls.next_full || !self.exchange.pulls.has_room_for(now, peer) {
             return;
@@ -201,7 +206,8 @@ impl Store {
         }
     }
 
-    /// Starts a full pull from one peer, which completes the catch-up. Does nothing during another range transfer.
+    /// Starts a full pull from one peer, which completes the catch-up. Does nothing during another
+    /// range transfer.
     pub(super) fn pull_as_proof(&mut self, now: Time, peer: MemberId) {
         let pulls = &self.exchange.pulls;
         if !pulls.has_range() && pulls.may_ask(now, peer) {
@@ -237,7 +243,8 @@ impl Store {
         self.exchange.outputs.push_back(Output::Ask(peer, message));
     }
 
-    /// Answers a request, after applying any entries that a leaving member [hands over](crate::HandOver) in it.
+    /// Answers a request, after applying any entries that a leaving member
+    /// [hands over](crate::HandOver) in it.
     pub fn answer_at(&mut self, now: Time, request: &Message) -> Message {
         request
             .updates

@@ -7,15 +7,15 @@ use crate::message::{Message, Update};
 use crate::store::{Received, Store};
 
 impl Store {
-    /// Builds a request to `member` for the latest changes to its keys. `None` unless that member is live. Pass the
-    /// reply to [`Store::refreshed`].
+    /// Builds a request to `member` for the latest changes to its keys. `None` unless that member
+    /// is live. Pass the reply to [`Store::refreshed`].
     pub fn refresh_request(&self, member: MemberId) -> Option<Message> {
         let held = vec![self.digest_by_id(member.as_u64())?];
         Some(Message { held, confirm: true, ..Message::default() })
     }
 
-    /// Applies the reply to a [`Store::refresh_request`]. Returns whether this store has every write that the member
-    /// made before it replied. If not, ask again.
+    /// Applies the reply to a [`Store::refresh_request`]. Returns whether this store has every
+    /// write that the member made before it replied. If not, ask again.
     pub fn refreshed(&mut self, reply: &Message) -> bool {
         let applied = reply.updates.iter().all(|update| match update {
             Update::Keys(delta) => matches!(self.receive(delta), Received::Applied | Received::Old),

@@ -1,8 +1,8 @@
 //! Which peers a member may ask for data, after failures and during a long transfer.
 //!
-//! A member cannot tell whether its own link or its source makes a transfer slow. So it sends a hedged request to a
-//! second peer, and continues with the faster peer. That wastes bandwidth if its own link is slow, so hedging backs
-//! off.
+//! A member cannot tell whether its own link or its source makes a transfer slow. So it sends a
+//! hedged request to a second peer, and continues with the faster peer. That wastes bandwidth if
+//! its own link is slow, so hedging backs off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +42,8 @@ impl Sources {
         self.last_finished = Some(peer);
     }
 
-    /// Chooses a second source for a transfer that `began` long ago, once for each doubling of the transfer's age.
+    /// Chooses a second source for a transfer that `began` long ago, once for each doubling of the
+    /// transfer's age.
     pub(super) fn choose_hedge(
         &mut self,
         now: Time,

@@ -1,4 +1,5 @@
-//! Work grows in proportion to the changes, not to the number of keys. `benches/scaling.rs` measures the time.
+//! Work grows in proportion to the changes, not to the number of keys. `benches/scaling.rs`
+//! measures the time.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
@@ -32,8 +33,8 @@ fn a_write_does_not_copy_the_keys_that_a_reader_holds() {
     assert_eq!(reader.keys_of(owner.owner()).get("k7").unwrap(), "new");
 }
 
-/// Deletes all keys, while a peer and its watch follow after every 1,500 deletions. Returns the bytes that the peer
-/// received and the changes that the watch reported.
+/// Deletes all keys, while a peer and its watch follow after every 1,500 deletions. Returns the
+/// bytes that the peer received and the changes that the watch reported.
 fn delete_all(count: usize) -> (usize, usize) {
     let (mut owner, mut reader, keys) = filled(count);
     let mut watch = Watch::new("");

@@ -1,7 +1,7 @@
-//! Random schedules: writes, lost and repeated messages, restarts, resumed machines and forgotten members. Readers
-//! must see only states that an owner really had, never an earlier one after a later one, and in the end the last.
-//! Without any one of the rules some schedule breaks that. Under small limits, deletions must take no room from what
-//! lives.
+//! Random schedules: writes, lost and repeated messages, restarts, resumed machines and forgotten
+//! members. Readers must see only states that an owner really had, never an earlier one after a
+//! later one, and in the end the last. Without any one of the rules some schedule breaks that.
+//! Under small limits, deletions must take no room from what lives.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
@@ -65,7 +65,8 @@ struct World {
     nodes: Vec<Node>,
     /// All states that each process ever had.
     past: BTreeMap<Owner, BTreeSet<Keys>>,
-    /// Messages under way, with their sender and receiver. They arrive in any order, several times or never.
+    /// Messages under way, with their sender and receiver. They arrive in any order, several times
+    /// or never.
     messages: Vec<(usize, usize, Sent)>,
     processes: u64,
     writes: u32,
@@ -432,8 +433,8 @@ impl World {
     }
 }
 
-/// Whether a write fits that fills the room beside what lives, and none that is a byte longer. `overhead` is what a key
-/// takes besides its text and its value.
+/// Whether a write fits that fills the room beside what lives, and none that is a byte longer.
+/// `overhead` is what a key takes besides its text and its value.
 fn has_exact_room(living: &[Keys], overhead: usize, fits: impl Fn(&str, Bytes) -> bool) -> bool {
     let used = living.iter().flatten().map(|(key, value)| overhead + key.len() + value.len());
     let fits = |bytes| fits("probe", vec![7; bytes].into());

@@ -22,7 +22,8 @@ pub(crate) fn pair(limits: Limits) -> (Store, Store) {
     (store("owner", 1, limits), reader)
 }
 
-/// The reader fetches what it lacks of the owner's keys. Returns the length of the transfer in bytes.
+/// The reader fetches what it lacks of the owner's keys. Returns the length of the transfer in
+/// bytes.
 pub(crate) fn fetch(reader: &mut Store, owner: &mut Store) -> usize {
     let request = Message { held: reader.held().collect(), ..Message::default() };
     let updates = owner.answer(&request).updates;

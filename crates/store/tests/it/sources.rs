@@ -19,7 +19,8 @@ fn offer(reader: &mut Store, second: u64, peer: &str) -> Option<Message> {
     next_request(reader)
 }
 
-/// The seconds at which the reader takes up a peer's offer, if each request gets this reply at once.
+/// The seconds at which the reader takes up a peer's offer, if each request gets this reply at
+/// once.
 fn request_times(reader: &mut Store, peer: &str, reply: Option<&Message>) -> Vec<u64> {
     let is_asked = |second: &u64| {
         let request = offer(reader, *second, peer);

@@ -9,27 +9,28 @@ use crate::config::{ConfigError, within};
 /// At most this many voters. Also the largest expected size.
 pub const VOTERS_MAX: usize = 101;
 
-/// Defines which members count towards a quorum. The setting must be the same at every node of a cluster. See
-/// `docs/quorum.md`.
+/// Defines which members count towards a quorum. The setting must be the same at every node of a
+/// cluster. See `docs/quorum.md`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Electorate {
-    /// All live members and all recently failed members count towards the quorum. A failed member counts for
-    /// `Config::missing_ttl` (24 h by default). Members that have left do not count. This setting cannot prevent split
-    /// brain, because the sides of a long partition forget each other. `Quorum::is_majority` therefore always returns
-    /// false, and `Quorum::verdict` is only advisory.
+    /// All live members and all recently failed members count towards the quorum. A failed member
+    /// counts for `Config::missing_ttl` (24 h by default). Members that have left do not count.
+    /// This setting cannot prevent split brain, because the sides of a long partition forget each
+    /// other. `Quorum::is_majority` therefore always returns false, and `Quorum::verdict` is only
+    /// advisory.
     #[default]
     Learned,
-    /// A fixed list of 1 to 101 voters, by name. A voter stays on the list even if it has failed or left. Never run two
-    /// processes with the same voter name at once.
+    /// A fixed list of 1 to 101 voters, by name. A voter stays on the list even if it has failed or
+    /// left. Never run two processes with the same voter name at once.
     Voters(Vec<Name>),
-    /// The expected number of members, 1 to 101. A quorum is a majority of that number. Any member can count toward the
-    /// quorum. Never run more than the expected number of members at once.
+    /// The expected number of members, 1 to 101. A quorum is a majority of that number. Any member
+    /// can count toward the quorum. Never run more than the expected number of members at once.
     ExpectedSize(usize),
 }
 
 impl Electorate {
-    /// How the voters of the quorum are defined: by a list of names, by an expected cluster size, or as all known
-    /// members.
+    /// How the voters of the quorum are defined: by a list of names, by an expected cluster size,
+    /// or as all known members.
     pub fn basis(&self) -> Basis {
         match self {
             Electorate::Learned => Basis::Learned,

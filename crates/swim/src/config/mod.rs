@@ -13,17 +13,19 @@ use electorate::Electorate;
 /// By default, a lost member no longer counts as missing after this time.
 pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Ages on the wire stop at 2^32 ms, or 49.7 days. With a longer `missing_ttl`, a restarted node would learn too small an
-/// age, and hand an expired failure back to its peers.
+/// Ages on the wire stop at 2^32 ms, or 49.7 days. With a longer `missing_ttl`, a restarted node
+/// would learn too small an age, and hand an expired failure back to its peers.
 pub(crate) const MISSING_TTL_MAX: Duration = Duration::from_secs(49 * 24 * 60 * 60);
 
 /// The default detection time, in periods.
 pub(crate) const DEFAULT_DETECTION_PERIODS: u32 = 5;
 
-/// A member may have this many outages within the window. BGP found damping at the second one too early (RFC 7196).
+/// A member may have this many outages within the window. BGP found damping at the second one too
+/// early (RFC 7196).
 pub(crate) const OUTAGES_ALLOWED: usize = 3;
 
-/// How long an outage counts towards flap damping. Like [`DAMPED_FOR`], it is long compared to any period.
+/// How long an outage counts towards flap damping. Like [`DAMPED_FOR`], it is long compared to any
+/// period.
 pub(crate) const OUTAGE_WINDOW: Duration = Duration::from_secs(10 * 60);
 
 /// How long a flapping member takes no work after an outage.
@@ -36,19 +38,22 @@ pub(crate) const OBSERVERS: usize = 8;
 /// The failure detector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detector {
-    /// SWIM with its suspicion subprotocol (Das, Gupta, Motivala, DSN 2002). The suspicion timeout is fixed, and none
-    /// of Lifeguard's extensions are used. If a UDP ping gets no ack, the node also pings over TCP.
+    /// SWIM with its suspicion subprotocol (Das, Gupta, Motivala, DSN 2002). The suspicion timeout
+    /// is fixed, and none of Lifeguard's extensions are used. If a UDP ping gets no ack, the node
+    /// also pings over TCP.
     Swim,
-    /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local health uses longer
-    /// timeouts. Confirmations from other members shorten the suspicion timeout. Members that relay an indirect probe
-    /// send nacks. Each datagram to a suspected member includes the suspicion (buddy system).
+    /// SWIM with Lifeguard (Dadgar, Phillips, Currey, arXiv 1707.00788). A node with poor local
+    /// health uses longer timeouts. Confirmations from other members shorten the suspicion timeout.
+    /// Members that relay an indirect probe send nacks. Each datagram to a suspected member
+    /// includes the suspicion (buddy system).
     Lifeguard,
-    /// Each member is probed by up to eight other members, called its observers. An observer that gets no ack asks the
-    /// other observers whether they can still reach the member. The member is declared failed if no observer has
-    /// received an ack within [`Config::detection_time`].
+    /// Each member is probed by up to eight other members, called its observers. An observer that
+    /// gets no ack asks the other observers whether they can still reach the member. The member is
+    /// declared failed if no observer has received an ack within [`Config::detection_time`].
     ///
-    /// This detector is the fastest, and its detection time does not depend on the cluster size. If a node hears no
-    /// other member or has just stalled, it neither suspects silent members nor declares them failed.
+    /// This detector is the fastest, and its detection time does not depend on the cluster size. If
+    /// a node hears no other member or has just stalled, it neither suspects silent members nor
+    /// declares them failed.
     #[default]
     Observers,
 }
@@ -75,14 +80,17 @@ impl Detector {
 /// The anti-entropy method with which two nodes synchronize their member tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Exchange {
-    /// Sends the whole member table if it fits into one datagram. Otherwise, the two nodes find the differences between
-    /// their tables by set reconciliation. If reconciliation fails, they send their whole tables over a stream.
+    /// Sends the whole member table if it fits into one datagram. Otherwise, the two nodes find the
+    /// differences between their tables by set reconciliation. If reconciliation fails, they send
+    /// their whole tables over a stream.
     #[default]
     Auto,
-    /// Always sends the whole member table: in a datagram if the table fits, otherwise over a stream.
+    /// Always sends the whole member table: in a datagram if the table fits, otherwise over a
+    /// stream.
     Full,
-    /// Always uses set reconciliation: two nodes compare compact summaries (sketches) of their member tables to find
-    /// the differences. If reconciliation fails, the nodes send their whole tables over a stream.
+    /// Always uses set reconciliation: two nodes compare compact summaries (sketches) of their
+    /// member tables to find the differences. If reconciliation fails, the nodes send their whole
+    /// tables over a stream.
     Sketch,
     /// Always sends the whole member table over a stream.
     Stream,
@@ -109,94 +117,110 @@ impl Exchange {
     }
 }
 
-/// The configuration of the membership protocol. The `cluster` field must be the same on all members of a cluster. The
-/// other settings should also be the same. [`Settings`](crate::Settings) has further settings.
+/// The configuration of the membership protocol. The `cluster` field must be the same on all
+/// members of a cluster. The other settings should also be the same. [`Settings`](crate::Settings)
+/// has further settings.
 ///
 /// Unless stated otherwise, the defaults are those of the Lifeguard paper's evaluation (section V).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The id of this node's cluster. Messages from other clusters are dropped and counted.
     pub cluster: ClusterId,
-    /// The cluster's name. If a node of another cluster contacts this node by mistake, the reply includes this name.
-    /// May be empty.
+    /// The cluster's name. If a node of another cluster contacts this node by mistake, the reply
+    /// includes this name. May be empty.
     pub cluster_name: String,
     /// The failure detector. Default [`Detector::Observers`].
     pub detector: Detector,
-    /// How long a member may be silent before [`Detector::Observers`] declares it failed. A member's process can safely
-    /// pause for at most `detection_time` minus one protocol period. The other detectors add what exceeds five periods to
-    /// their suspicion timeout. Range: 4 to 30 protocol periods. Default: 5 protocol periods.
+    /// How long a member may be silent before [`Detector::Observers`] declares it failed. A
+    /// member's process can safely pause for at most `detection_time` minus one protocol period.
+    /// The other detectors add what exceeds five periods to their suspicion timeout. Range: 4 to 30
+    /// protocol periods. Default: 5 protocol periods.
     pub detection_time: Duration,
-    /// The protocol period (probe interval). The detectors `swim` and `lifeguard` probe one member per period. Range:
-    /// 10 ms to 60 s. Default: 1 s.
+    /// The protocol period (probe interval). The detectors `swim` and `lifeguard` probe one member
+    /// per period. Range: 10 ms to 60 s. Default: 1 s.
     pub period: Duration,
-    /// The upper limit of the adaptive protocol period, for the detectors `swim` and `lifeguard`. Range: 1 to 10 times
-    /// [`Config::period`]. By default the limit equals [`Config::period`], so the period is fixed. With a higher limit,
-    /// the period grows towards the limit while links are healthy. A higher limit also makes the node adapt
-    /// [`Config::probe_timeout`] to the round-trip time and send pings twice on lossy links. The limit stays if the
-    /// cluster's period changes.
+    /// The upper limit of the adaptive protocol period, for the detectors `swim` and `lifeguard`.
+    /// Range: 1 to 10 times [`Config::period`]. By default the limit equals [`Config::period`], so
+    /// the period is fixed. With a higher limit, the period grows towards the limit while links are
+    /// healthy. A higher limit also makes the node adapt [`Config::probe_timeout`] to the
+    /// round-trip time and send pings twice on lossy links. The limit stays if the cluster's period
+    /// changes.
     pub period_max: Duration,
-    /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range: 1 ms to three
-    /// quarters of the protocol period, which leaves time for the indirect probes. Default: half a protocol period.
+    /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range:
+    /// 1 ms to three quarters of the protocol period, which leaves time for the indirect probes.
+    /// Default: half a protocol period.
     pub probe_timeout: Duration,
-    /// The number of peers that are asked to probe a silent member indirectly (ping-req). Range: 0 to 16. Default: 3.
+    /// The number of peers that are asked to probe a silent member indirectly (ping-req). Range: 0
+    /// to 16. Default: 3.
     pub indirect_probes: usize,
-    /// Scales the minimum suspicion timeout, which is `suspicion_alpha * max(1, log10 N)` protocol periods in a cluster
-    /// of N members. Range: 1 to 100. Default: 5.
+    /// Scales the minimum suspicion timeout, which is `suspicion_alpha * max(1, log10 N)` protocol
+    /// periods in a cluster of N members. Range: 1 to 100. Default: 5.
     pub suspicion_alpha: f64,
-    /// The maximum suspicion timeout, as a multiple of the minimum suspicion timeout. The maximum is used until another
-    /// member confirms the suspicion. Applies to the detector `lifeguard`. Range: 1 to 100. Default: 6.
+    /// The maximum suspicion timeout, as a multiple of the minimum suspicion timeout. The maximum
+    /// is used until another member confirms the suspicion. Applies to the detector `lifeguard`.
+    /// Range: 1 to 100. Default: 6.
     pub suspicion_beta: f64,
-    /// When this many other members have confirmed a suspicion, the suspicion timeout reaches its minimum. Applies to
-    /// the detector `lifeguard`. Range: 0 to 16. Default: 3.
+    /// When this many other members have confirmed a suspicion, the suspicion timeout reaches its
+    /// minimum. Applies to the detector `lifeguard`. Range: 0 to 16. Default: 3.
     pub suspicion_confirmations: usize,
-    /// The maximum of Lifeguard's local health score. A higher score means that this node is less healthy. The detector
-    /// `lifeguard` multiplies its timeouts by `score + 1`. Range: 0 to 64. Default: 8.
+    /// The maximum of Lifeguard's local health score. A higher score means that this node is less
+    /// healthy. The detector `lifeguard` multiplies its timeouts by `score + 1`. Range: 0 to 64.
+    /// Default: 8.
     pub local_health_max: u8,
-    /// The time between gossip rounds. Range: 1 ms to one protocol period. Default: a fifth of a protocol period.
+    /// The time between gossip rounds. Range: 1 ms to one protocol period. Default: a fifth of a
+    /// protocol period.
     pub gossip_interval: Duration,
     /// The fanout: each gossip round goes to this many random peers. 1 to 64, default 3.
     pub gossip_fanout: usize,
-    /// How long a failed member counts as missing. Missing members lower the cluster's health level. Range: from
-    /// [`Config::detection_time`] to one year, but the engine uses at most 49 days. Default: 24 h.
+    /// How long a failed member counts as missing. Missing members lower the cluster's health
+    /// level. Range: from [`Config::detection_time`] to one year, but the engine uses at most 49
+    /// days. Default: 24 h.
     pub missing_ttl: Duration,
-    /// The number of peers to which a node gossips each membership update, whatever the cluster size. A failure report
-    /// goes to two extra peers. Range: 1 to 64. Default: 4.
+    /// The number of peers to which a node gossips each membership update, whatever the cluster
+    /// size. A failure report goes to two extra peers. Range: 1 to 64. Default: 4.
     ///
-    /// Up to two of these peers are the node's successors: the next live members in id order. The remaining peers are
-    /// chosen at random. If gossip fails to deliver an update, anti-entropy delivers it.
+    /// Up to two of these peers are the node's successors: the next live members in id order. The
+    /// remaining peers are chosen at random. If gossip fails to deliver an update, anti-entropy
+    /// delivers it.
     pub copies: u32,
-    /// The anti-entropy method with which two nodes synchronize their member tables. Default: [`Exchange::Auto`].
+    /// The anti-entropy method with which two nodes synchronize their member tables. Default:
+    /// [`Exchange::Auto`].
     pub exchange: Exchange,
-    /// How often a node compares the hash of its member table with that of a random peer. The comparison finds
-    /// differences even if there is no other traffic. Range: one protocol period to one day. Default: 4 protocol
-    /// periods.
+    /// How often a node compares the hash of its member table with that of a random peer. The
+    /// comparison finds differences even if there is no other traffic. Range: one protocol period
+    /// to one day. Default: 4 protocol periods.
     pub exchange_interval: Duration,
-    /// The time between attempts to reconnect to failed members and seeds. In larger clusters, each node tries less
-    /// often: the time is doubled at 16 peers, tripled at 24 peers, and so on. There is no limit on the number of
-    /// attempts. Range: one protocol period to one day. Default: 3 protocol periods.
+    /// The time between attempts to reconnect to failed members and seeds. In larger clusters, each
+    /// node tries less often: the time is doubled at 16 peers, tripled at 24 peers, and so on.
+    /// There is no limit on the number of attempts. Range: one protocol period to one day. Default:
+    /// 3 protocol periods.
     pub reconnect_interval: Duration,
-    /// If a report of a member's failure is older than this, the node probes the member before it accepts the report.
-    /// Range: 0 to one day. Default: 5 protocol periods.
+    /// If a report of a member's failure is older than this, the node probes the member before it
+    /// accepts the report. Range: 0 to one day. Default: 5 protocol periods.
     pub check_age: Duration,
-    /// Whether the node probes a member before accepting a doubtful report of that member's failure. A report is
-    /// doubtful if it is old or contradicts the node's own observations. Without these probes, the two sides of a
-    /// healed partition declare each other dead. Default: true.
+    /// Whether the node probes a member before accepting a doubtful report of that member's
+    /// failure. A report is doubtful if it is old or contradicts the node's own observations.
+    /// Without these probes, the two sides of a healed partition declare each other dead. Default:
+    /// true.
     pub checks: bool,
-    /// If set, the node gossips as HashiCorp's memberlist does, with this retransmit multiplier. Intended for
-    /// reproducing the results of the Lifeguard paper. Default `None`.
+    /// If set, the node gossips as HashiCorp's memberlist does, with this retransmit multiplier.
+    /// Intended for reproducing the results of the Lifeguard paper. Default `None`.
     ///
     /// - Gossip rounds run at a fixed interval.
     /// - Members that failed within the last 30 periods get gossip, too.
-    /// - Each update goes to a number of peers equal to the multiplier times log10 of the cluster's size.
+    /// - Each update goes to a number of peers equal to the multiplier times log10 of the cluster's
+    ///   size.
     /// - Whole tables are exchanged with a random member at each exchange interval, which should be
     ///   30 periods. Hashes are not compared.
     /// - The node does not reply to an outdated update with the newer state.
     #[cfg(feature = "calibration")]
     pub memberlist_retransmit: Option<u32>,
-    /// The maximum size of a datagram in bytes, excluding IP and UDP headers. Range: 512 to 65,507. Default: 1,400.
+    /// The maximum size of a datagram in bytes, excluding IP and UDP headers. Range: 512 to 65,507.
+    /// Default: 1,400.
     pub datagram_budget: usize,
-    /// Which members count towards a quorum. The default, [`Electorate::Learned`], counts all known members. This
-    /// default cannot prevent split brain, so it makes `Quorum::is_majority` always false.
+    /// Which members count towards a quorum. The default, [`Electorate::Learned`], counts all known
+    /// members. This default cannot prevent split brain, so it makes `Quorum::is_majority` always
+    /// false.
     pub electorate: Electorate,
     /// The size limits and retention times of the member table.
     pub limits: Limits,
@@ -248,7 +272,8 @@ impl Config {
         .with_period(Duration::from_secs(1))
     }
 
-    /// Sets the protocol period. Also resets every interval whose default depends on the protocol period.
+    /// Sets the protocol period. Also resets every interval whose default depends on the protocol
+    /// period.
     pub fn with_period(self, period: Duration) -> Config {
         Config {
             period,
@@ -263,9 +288,9 @@ impl Config {
         }
     }
 
-    /// Sets how long a member may be silent before it is declared failed, from 800 ms to 150 s. The protocol period
-    /// becomes a fifth of this time, clamped to between 200 ms and 5 s. Also resets every interval whose default
-    /// depends on the protocol period.
+    /// Sets how long a member may be silent before it is declared failed, from 800 ms to 150 s. The
+    /// protocol period becomes a fifth of this time, clamped to between 200 ms and 5 s. Also resets
+    /// every interval whose default depends on the protocol period.
     pub fn with_detection_time(self, detection_time: Duration) -> Config {
         Config { detection_time, ..self.with_period(period_for(detection_time)) }
     }
@@ -275,8 +300,8 @@ impl Config {
         self.period_max > self.period
     }
 
-    /// The longest time between two probes of a healthy node. A timeout that waits for probes or acks must count this
-    /// period. Lifeguard's local health may stretch it further.
+    /// The longest time between two probes of a healthy node. A timeout that waits for probes or
+    /// acks must count this period. Lifeguard's local health may stretch it further.
     #[doc(hidden)]
     pub fn longest_period(&self) -> Duration {
         match self.detector {
@@ -319,7 +344,8 @@ impl Config {
         self.check_time("exchange_interval", self.exchange_interval, period, fixed(day))?;
         self.check_time("reconnect_interval", self.reconnect_interval, period, fixed(day))?;
 
-        // The range of a period that was chosen for the detection time is that of all these periods.
+        // The range of a period that was chosen for the detection time is that of all these
+        // periods.
         let (shortest, longest) = match self.period == period_for(self.detection_time) {
             true => (fixed(PERIOD_MIN * 4), fixed(PERIOD_MAX * 30)),
             false => (of_period(self.period * 4), of_period(self.period * 30)),
@@ -329,7 +355,8 @@ impl Config {
         let detection_time = Limit::OfDetectionTime(self.detection_time);
         self.check_time("missing_ttl", self.missing_ttl, detection_time, fixed(day * 365))?;
 
-        // `tombstone_ttl` must not exceed `grave_ttl`. The error names `grave_ttl` only if the caller has changed it.
+        // `tombstone_ttl` must not exceed `grave_ttl`. The error names `grave_ttl` only if the
+        // caller has changed it.
         let grave_ttl = self.limits.grave_ttl;
         let ttl_max = if grave_ttl == Limits::default().grave_ttl { grave_ttl } else { day * 365 };
         self.check_time("limits.tombstone_ttl", self.limits.tombstone_ttl, period, fixed(ttl_max))?;

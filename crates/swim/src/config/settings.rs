@@ -3,8 +3,8 @@
 /// The settings of an engine in addition to its [`Config`](crate::Config), for
 /// [`Engine::with_settings`](crate::Engine::with_settings).
 ///
-/// Programs construct a `Config` field by field, so it cannot gain fields. This type is opaque, and later releases may
-/// add settings to it.
+/// Programs construct a `Config` field by field, so it cannot gain fields. This type is opaque, and
+/// later releases may add settings to it.
 ///
 /// ```
 /// use headcount_swim::{GossipMode, Settings};
@@ -36,12 +36,14 @@ impl Settings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GossipMode {
-    /// Sends each changed record to a few peers. Idle traffic does not depend on the size of the cluster.
+    /// Sends each changed record to a few peers. Idle traffic does not depend on the size of the
+    /// cluster.
     #[default]
     Changes,
-    /// Sends the whole member table to [`Config::gossip_fanout`](crate::Config::gossip_fanout) random peers that have
-    /// not failed: once per protocol period, and at once after a change. Each peer gets at most 16 datagrams per round.
-    /// A larger table is sent over several rounds, each of which begins with the newest records.
+    /// Sends the whole member table to [`Config::gossip_fanout`](crate::Config::gossip_fanout)
+    /// random peers that have not failed: once per protocol period, and at once after a change.
+    /// Each peer gets at most 16 datagrams per round. A larger table is sent over several rounds,
+    /// each of which begins with the newest records.
     Tables,
 }
 

@@ -11,7 +11,8 @@ use super::timing::Timing;
 use crate::shared::context::Context;
 use crate::shared::pings::{Observation, Purpose};
 
-/// All that a part may use of the detector, for one call. No part is in it, so no part can reach another.
+/// All that a part may use of the detector, for one call. No part is in it, so no part can reach
+/// another.
 pub(super) struct Base<'a> {
     pub(super) timing: &'a Timing,
     pub(super) records: &'a mut Records,
@@ -78,7 +79,8 @@ impl Base<'_> {
         purpose: Observation,
         timeout: Duration,
     ) {
-        // A late ack still counts: the member may have stalled, or the timeout must adapt to a slower link.
+        // A late ack still counts: the member may have stalled, or the timeout must adapt to a
+        // slower link.
         let sent = cx.ping(id, Purpose::Observation(purpose), timeout, self.timing.detection_time);
         cx.stats.probes += u64::from(sent);
         self.expect_answer(cx, id);

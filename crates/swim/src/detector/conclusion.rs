@@ -32,7 +32,8 @@ pub(crate) enum Conclusion {
     },
     /// This node rejoins after a back-off.
     Rejoin,
-    /// Flap damping may have begun or ended, which changes the serving state that this node publishes.
+    /// Flap damping may have begun or ended, which changes the serving state that this node
+    /// publishes.
     PublishServing,
     /// No member reaches this node, though it hears them.
     NotReached,

@@ -1,7 +1,8 @@
-//! Whether this node can trust what it sees. Every rule that depends on that reads the one [`Condition`] judged here.
+//! Whether this node can trust what it sees. Every rule that depends on that reads the one
+//! [`Condition`] judged here.
 //!
-//! The opinions of other members and this condition are independent safeties: either alone keeps a frozen node from
-//! accusing anybody.
+//! The opinions of other members and this condition are independent safeties: either alone keeps a
+//! frozen node from accusing anybody.
 //!
 //! For the detection time D and the period T, a node's condition is *normal*, unless it is:
 //!
@@ -30,7 +31,8 @@ pub(super) enum Condition {
     Partitioned,
     /// This process stood still. It may have missed answers.
     Stalled,
-    /// It has heard no member for [`Timing::suppression`], and accuses nobody. It is reported as isolated only later.
+    /// It has heard no member for [`Timing::suppression`], and accuses nobody. It is reported as
+    /// isolated only later.
     Suppressed,
 }
 
@@ -81,8 +83,8 @@ impl FailureDetector {
         self.own.may_accuse(cx, &self.timing)
     }
 
-    /// Whether this node has several cases open, and no member answers its pings. It may be unable to send, and would
-    /// then investigate every member in vain.
+    /// Whether this node has several cases open, and no member answers its pings. It may be unable
+    /// to send, and would then investigate every member in vain.
     pub(super) fn is_unanswered(&self, cx: &Context<'_>) -> bool {
         self.own.last_ack().is_some_and(|at| cx.now.since(at) > self.timing.patience())
             && self.records.inquiries().nth(UNANSWERED_CASES_MAX - 1).is_some()
@@ -93,8 +95,9 @@ impl FailureDetector {
         timers.next().map(|due| now.since(due)).filter(|late| *late > self.timing.late())
     }
 
-    /// This process stood still. It judges nobody until it has had time to read the answers that arrived meanwhile.
-    /// After a brief stall its cases go on, because a node that stalls often would otherwise never finish one.
+    /// This process stood still. It judges nobody until it has had time to read the answers that
+    /// arrived meanwhile. After a brief stall its cases go on, because a node that stalls often
+    /// would otherwise never finish one.
     pub(crate) fn quarantine(&mut self, cx: &mut Context<'_>, stall: Duration) {
         let resumes = self.own.record_stall(cx.now, &self.timing);
         cx.stats.quarantines += 1;
@@ -107,7 +110,8 @@ impl FailureDetector {
         self.queries.postpone(resumes);
     }
 
-    /// Drops investigations, queries and link tests. Their pings no longer count as missed, but their acks still count.
+    /// Drops investigations, queries and link tests. Their pings no longer count as missed, but
+    /// their acks still count.
     pub(super) fn drop_observations(&mut self, cx: &mut Context<'_>) {
         cx.pings.excuse_observations(cx.now);
         for id in self.records.select(|record| record.investigation().is_some()) {

@@ -35,7 +35,8 @@ impl FailureDetector {
         }
     }
 
-    /// A live member has another address. What this node found at the old one says nothing about the new one.
+    /// A live member has another address. What this node found at the old one says nothing about
+    /// the new one.
     pub(crate) fn member_moved(&mut self, now: Time, id: MemberId) {
         if self.verifying(id).is_some() {
             self.conclude(Conclusion::Dismissed(id));
@@ -63,8 +64,8 @@ impl FailureDetector {
         self.records.expire_loss_scores(cx.now, cx.config);
     }
 
-    /// The sender of this hello joins through this node, or this node through it. It may crash before
-    /// its stream port is checked.
+    /// The sender of this hello joins through this node, or this node through it. It may crash
+    /// before its stream port is checked.
     pub(crate) fn joined_with(&mut self, cx: &Context<'_>, hello: &Hello) {
         let Some(peer) = hello.own.as_ref().map(|own| own.claim) else { return };
         if cx.has_observers() && cx.table.live_life(peer.id) == Some(peer.life()) {

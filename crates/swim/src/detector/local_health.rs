@@ -6,7 +6,8 @@
 //!            self refuted    +1
 //!            nack missing    +1
 //! ```
-//! Only `lifeguard` stretches its times. With `observers` the score is a symptom in the node's own early warning.
+//! Only `lifeguard` stretches its times. With `observers` the score is a symptom in the node's own
+//! early warning.
 
 use std::time::Duration;
 

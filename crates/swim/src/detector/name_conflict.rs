@@ -7,9 +7,10 @@
 //!   displaced, nobody heard lately  ──> ping the owner each period ── silent as long as a suspicion
 //!                                       lasts ──> forget all members, and take the name back
 //! ```
-//! Without this the name would be extinct when its owner and all others die. The table does not tell
-//! whether anybody is left: a displaced process judges no member, so it shows the dead ones as alive.
-//! That is also why it forgets them. It still contacts their addresses, as those of failed members.
+//! Without this the name would be extinct when its owner and all others die. The table does not
+//! tell whether anybody is left: a displaced process judges no member, so it shows the dead ones as
+//! alive. That is also why it forgets them. It still contacts their addresses, as those of failed
+//! members.
 
 use headcount_state::{Standing, Time};
 
@@ -33,7 +34,8 @@ pub(crate) struct NameConflict {
 }
 
 impl NameConflict {
-    /// The owner answered a ping, or another process in its place. True if that shows that the name is free.
+    /// The owner answered a ping, or another process in its place. True if that shows that the name
+    /// is free.
     fn answered(&mut self, now: Time, by_owner: bool) -> bool {
         if by_owner {
             self.last_ack = now;
@@ -42,22 +44,24 @@ impl NameConflict {
         self.unproven
     }
 
-    /// The port of the owner refused a stream. A firewall can do that, too, but then datagrams may pass.
+    /// The port of the owner refused a stream. A firewall can do that, too, but then datagrams may
+    /// pass.
     pub(super) fn port_refused(&mut self) {
         self.refused = true;
     }
 }
 
 impl FailureDetector {
-    /// This node was displaced, and has no peer to ask: checks whether the owner of its name is alive.
+    /// This node was displaced, and has no peer to ask: checks whether the owner of its name is
+    /// alive.
     pub(crate) fn begin_name_check(&mut self, cx: &mut Context<'_>) {
         self.name_conflict =
             Some(NameConflict { last_ack: cx.now, unproven: true, refused: false });
         self.ping_name_owner(cx);
     }
 
-    /// Once per period. True if this node is displaced, and the owner of the name and all members are
-    /// gone.
+    /// Once per period. True if this node is displaced, and the owner of the name and all members
+    /// are gone.
     pub(crate) fn watch_name_owner(&mut self, cx: &mut Context<'_>) -> bool {
         let alone = cx.heartbeats.is_empty();
         let unproven = self.name_conflict.is_some_and(|conflict| conflict.unproven);

@@ -1,4 +1,5 @@
-//! What has lately happened to this node itself: its stalls, its lost pings, and the failures that it has seen.
+//! What has lately happened to this node itself: its stalls, its lost pings, and the failures that
+//! it has seen.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -76,7 +77,8 @@ impl OwnHistory {
         self.last_ack = Some(now);
     }
 
-    /// The latest time in which no member answered for longer than a member may pause. It may last until `now`.
+    /// The latest time in which no member answered for longer than a member may pause. It may last
+    /// until `now`.
     pub(super) fn gap(&self, now: Time, timing: &Timing) -> Option<(Time, Time)> {
         let begun = self.last_ack.filter(|at| *at + timing.detection_time - timing.period <= now);
         begun.map(|at| (at, now)).or(self.last_gap)
@@ -87,8 +89,8 @@ impl OwnHistory {
         self.failures.front().is_some_and(|at| *at > since)
     }
 
-    /// The share of the latest pings that were lost, among those to the members for which `counts` is true. `None` if
-    /// there are fewer than `pings_min` such pings.
+    /// The share of the latest pings that were lost, among those to the members for which `counts`
+    /// is true. `None` if there are fewer than `pings_min` such pings.
     pub(super) fn loss_to(
         &self,
         counts: impl Fn(MemberId) -> bool,
@@ -123,8 +125,8 @@ impl LifeCycle for OwnHistory {
     }
 }
 
-/// Whether a node that has heard nobody for so long must accuse nobody. In a cluster of two, the silence of the other
-/// member is all the evidence there can be.
+/// Whether a node that has heard nobody for so long must accuse nobody. In a cluster of two, the
+/// silence of the other member is all the evidence there can be.
 pub(super) fn is_suppressed(live: usize, silence: Duration, timing: &Timing) -> bool {
     live > 2 && silence > timing.suppression()
 }

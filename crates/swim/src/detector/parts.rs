@@ -29,7 +29,8 @@ impl FailureDetector {
         (&mut self.links, base_of!(self))
     }
 
-    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
+    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this
+    /// node is isolated.
     pub(super) fn is_unreachable(&self, id: MemberId) -> bool {
         self.links.is_unreachable(&self.records, id)
     }
@@ -60,7 +61,8 @@ impl FailureDetector {
         self.links.follow_report(cx, &mut base_of!(self), reporter);
     }
 
-    /// This node hears a claim about its own name. Returns true if it must not refute the claim for now.
+    /// This node hears a claim about its own name. Returns true if it must not refute the claim for
+    /// now.
     pub(crate) fn withholds_refutation(&mut self, cx: &mut Context<'_>, update: &Update) -> bool {
         self.rejoin.withholds_refutation(cx, &mut base_of!(self), update)
     }

@@ -1,4 +1,5 @@
-//! A member that waits for this node's opinion, and how the opinion is sent. Queries and measurements share this.
+//! A member that waits for this node's opinion, and how the opinion is sent. Queries and
+//! measurements share this.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,7 +25,8 @@ pub(super) struct QuerySender {
     pub(super) nonce: u32,
     /// Acks to pings sent before this time do not count for it.
     pub(super) since: Time,
-    /// The answer may carry gossip: the query came from the recorded address, or that address is verified.
+    /// The answer may carry gossip: the query came from the recorded address, or that address is
+    /// verified.
     pub(super) may_gossip: bool,
     pub(super) by_tunnel: bool,
 }
@@ -55,8 +57,8 @@ pub(super) fn opinion(
     opinion.without_gossip_if(!to.may_gossip)
 }
 
-/// Sends a query or a vote, and repeats it on a lossy link. The repeats carry no gossip, because they would use up all
-/// copies of a claim on one bad link.
+/// Sends a query or a vote, and repeats it on a lossy link. The repeats carry no gossip, because
+/// they would use up all copies of a claim on one bad link.
 pub(super) fn send_repeated(cx: &mut Context<'_>, datagram: Outgoing, needs_repeats: bool) {
     let repeat = datagram.clone().without_gossip_if(true);
     cx.send(datagram);

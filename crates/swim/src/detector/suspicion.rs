@@ -7,11 +7,12 @@
 //!                      └─ deadline ──> failed
 //! ```
 //! The timeout of a suspicion with C confirmations (Lifeguard, section IV.B):
-//! `max(Min, Max - (Max - Min) * log(C + 1) / log(K + 1))`, with `Min = alpha * max(1, log10 N) * T`
-//! and `Max = beta * Min`. With `beta = 1` this is SWIM's fixed timeout. A detection time above its default of five
-//! periods adds its excess to both, unscaled.
+//! `max(Min, Max - (Max - Min) * log(C + 1) / log(K + 1))`, with
+//! `Min = alpha * max(1, log10 N) * T` and `Max = beta * Min`. With `beta = 1` this is SWIM's fixed
+//! timeout. A detection time above its default of five periods adds its excess to both, unscaled.
 //!
-//! With the detector `observers` a suspicion has no timeout: `observers/lost_ping.rs` reaches the verdict.
+//! With the detector `observers` a suspicion has no timeout: `observers/lost_ping.rs` reaches the
+//! verdict.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,8 +107,8 @@ impl Suspicions {
         }
     }
 
-    /// Counts another accusation. True if it shortens the suspicion: the accuser is new, and there were
-    /// not enough yet.
+    /// Counts another accusation. True if it shortens the suspicion: the accuser is new, and there
+    /// were not enough yet.
     pub(crate) fn confirm(
         &mut self,
         subject: MemberId,
@@ -164,7 +165,8 @@ impl Suspicions {
         self.running.get(&subject).map(|suspicion| suspicion.started)
     }
 
-    /// This node found the member silent itself. A claim that names this node as accuser is no proof.
+    /// This node found the member silent itself. A claim that names this node as accuser is no
+    /// proof.
     pub(crate) fn accused_here(&mut self, subject: MemberId) {
         if let Some(suspicion) = self.running.get_mut(&subject) {
             suspicion.own = true;

@@ -10,11 +10,12 @@
 //! ```
 //! So when a partition heals, the two sides do not remove each other.
 //!
-//! The claim waits outside the table, or gossip would carry it ahead of its refutation. The wait is a
-//! time, because a count of received claims can be reached before the member has had a chance to
-//! answer. A datagram counts only if it is the ack to the verification's own ping, because a member that cannot receive
-//! may still send. Any frame on a stream counts, because a stream needs both directions. A node never sends a
-//! verification to itself: after a restart at the same address it would go round forever.
+//! The claim waits outside the table, or gossip would carry it ahead of its refutation. The wait is
+//! a time, because a count of received claims can be reached before the member has had a chance to
+//! answer. A datagram counts only if it is the ack to the verification's own ping, because a member
+//! that cannot receive may still send. Any frame on a stream counts, because a stream needs both
+//! directions. A node never sends a verification to itself: after a restart at the same address it
+//! would go round forever.
 
 use headcount_state::{MemberId, Record, Status, Time, Trust, Update};
 
@@ -33,8 +34,9 @@ impl FailureDetector {
         self.verification_length(cx, update).map_or(Trust::Accept, |_| Trust::VerifyFirst)
     }
 
-    /// How long a claim must be verified, if at all. It must if it is old, closes a generation that others have
-    /// forgotten, or was made before the member last answered. `observers/trust.rs` has further reasons.
+    /// How long a claim must be verified, if at all. It must if it is old, closes a generation that
+    /// others have forgotten, or was made before the member last answered. `observers/trust.rs` has
+    /// further reasons.
     fn verification_length(&self, cx: &Context<'_>, update: &Update) -> Option<Length> {
         let claim = update.claim;
         let dead = matches!(claim.status(), Status::Failed | Status::Closed);
@@ -85,7 +87,8 @@ impl FailureDetector {
         }
     }
 
-    /// After a long stall of this node. The pings that went unanswered before it say nothing about the present.
+    /// After a long stall of this node. The pings that went unanswered before it say nothing about
+    /// the present.
     pub(super) fn restart_verifications(&mut self) {
         for id in self.records.select(|record| record.verification().is_some()) {
             if let Some(Inquiry::Verifying(open)) = self.records.inquiry_mut(id) {
@@ -107,7 +110,8 @@ impl FailureDetector {
         !open && self.records.close(subject).is_some()
     }
 
-    /// Takes the next step of a verification. Returns when the one after it is due, or `None` at the end.
+    /// Takes the next step of a verification. Returns when the one after it is due, or `None` at
+    /// the end.
     pub(super) fn continue_verification(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,8 +136,8 @@ impl FailureDetector {
             return Some(cx.now + wait);
         }
 
-        // A running member refutes the claim, which every frame to it carried. If the claim is true or the refutation
-        // is lost, tables differ and the claim comes again.
+        // A running member refutes the claim, which every frame to it carried. If the claim is true
+        // or the refutation is lost, tables differ and the claim comes again.
         self.conclude(match open.is_alive() {
             true => Conclusion::Dismissed(subject),
             false => Conclusion::Claim(open.claim.clone()),

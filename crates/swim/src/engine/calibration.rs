@@ -1,5 +1,6 @@
-//! The anomaly of the Lifeguard paper (Dadgar and others, arXiv 1707.00788, section V.B): a process is held up
-//! whenever it sends. Compiled with the feature `calibration`, which only the simulator uses.
+//! The anomaly of the Lifeguard paper (Dadgar and others, arXiv 1707.00788, section V.B): a process
+//! is held up whenever it sends. Compiled with the feature `calibration`, which only the simulator
+//! uses.
 
 use headcount_state::Time;
 
@@ -14,9 +15,10 @@ pub(super) struct Calibration {
 }
 
 impl Engine {
-    /// Says whether the process is held up whenever it sends. While it is, it behaves like a process
-    /// with one task for each loop, each waiting at its next send: suspicions run out, one ping and one
-    /// gossip round begin, and nothing else is due. The driver keeps what it is given to send.
+    /// Says whether the process is held up whenever it sends. While it is, it behaves like a
+    /// process with one task for each loop, each waiting at its next send: suspicions run out, one
+    /// ping and one gossip round begin, and nothing else is due. The driver keeps what it is given
+    /// to send.
     pub fn set_sends_block(&mut self, block: bool) {
         self.calibration.sends_block = block.then_some(false);
     }

@@ -62,8 +62,9 @@ impl Engine {
         self.facts.settings.unconfirmed().list()
     }
 
-    /// Lets a new session apply the [unconfirmed settings](Engine::doubtful_settings) of its agent. The session never sends
-    /// them. If the agent accepts them, they reach the session as ordinary facts.
+    /// Lets a new session apply the [unconfirmed settings](Engine::doubtful_settings) of its agent.
+    /// The session never sends them. If the agent accepts them, they reach the session as ordinary
+    /// facts.
     #[doc(hidden)]
     pub fn borrow_doubtful_settings(&mut self, now: Time, settings: &Facts) {
         self.wake(now);
@@ -81,14 +82,16 @@ impl Engine {
         self.facts.confirmation.dropped.take()
     }
 
-    /// Starts with the bans of an earlier run. Call it on a new engine. Changes with a larger epoch override them.
+    /// Starts with the bans of an earlier run. Call it on a new engine. Changes with a larger epoch
+    /// override them.
     pub fn restore_bans(&mut self, now: Time, bans: Vec<Ban>, epoch: u32) {
         if !bans.is_empty() {
             self.restore_settings(now, bans, (epoch, None));
         }
     }
 
-    /// Starts with the bans and with [`Engine::settings_to_store`] of an earlier run. Call it on a new engine.
+    /// Starts with the bans and with [`Engine::settings_to_store`] of an earlier run. Call it on a
+    /// new engine.
     #[doc(hidden)]
     pub fn restore_settings(
         &mut self,
@@ -204,7 +207,8 @@ impl Engine {
         }
     }
 
-    /// Asks the sender of a heartbeat for its facts, if it may know more than [their source](FactsSource).
+    /// Asks the sender of a heartbeat for its facts, if it may know more than
+    /// [their source](FactsSource).
     fn ask_better_source(&mut self, now: Time, heartbeat: &Heartbeat) {
         let source = &self.facts.source;
         let sender = heartbeat.sender.id;
@@ -253,7 +257,8 @@ impl Engine {
         let usable = self.own_config.with_parameters(theirs).map(drop);
         if is_joining {
             if let Err(reason) = &usable {
-                // The peer has accepted this node already, so gossip makes it a member nevertheless.
+                // The peer has accepted this node already, so gossip makes it a member
+                // nevertheless.
                 self.facts.conflict = Some((self.epoch(), reason.clone()));
             }
             usable.clone()?;

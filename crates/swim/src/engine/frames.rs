@@ -181,7 +181,8 @@ impl Engine {
         self.apply_from_stream(now, id, sender, &updates);
     }
 
-    /// Releases up to 0.1.3 have no facts to fetch, so a join has brought all they know with its last chunk.
+    /// Releases up to 0.1.3 have no facts to fetch, so a join has brought all they know with its
+    /// last chunk.
     fn apply_chunk_of_older_release(
         &mut self,
         now: Time,
@@ -197,7 +198,8 @@ impl Engine {
         }
     }
 
-    /// Keeps the unknown failed members of a seed's chunk as facts. Release 0.1.3 lists its missing members this way.
+    /// Keeps the unknown failed members of a seed's chunk as facts. Release 0.1.3 lists its missing
+    /// members this way.
     fn learn_missing_members(&mut self, now: Time, updates: &[Update]) {
         for update in updates.iter().filter(|update| older::lists_missing(update)) {
             if self.shared.table.get(update.claim.id).is_none() {
@@ -206,12 +208,14 @@ impl Engine {
         }
     }
 
-    /// Drops the updates that only list a missing member, and are too old or too vague for the table.
+    /// Drops the updates that only list a missing member, and are too old or too vague for the
+    /// table.
     fn drop_missing_list(&self, updates: &mut Vec<Update>) {
         updates.retain(|update| !older::only_lists_missing(&self.shared.table, update));
     }
 
-    /// Fills the ack of a ping: with a page of facts for a fetch, or else with the answers to tunneled datagrams.
+    /// Fills the ack of a ping: with a page of facts for a fetch, or else with the answers to
+    /// tunneled datagrams.
     fn answer_stream_ping(
         &mut self,
         now: Time,
@@ -238,8 +242,8 @@ impl Engine {
         matches!(role, Some(Role::Join { .. } | Role::Exchange { purpose: Purpose::Join, .. }))
     }
 
-    /// A cluster keeps the generations and the epoch that it admitted while its clocks were far ahead. A newcomer admits
-    /// them too, if the clocks are right by now.
+    /// A cluster keeps the generations and the epoch that it admitted while its clocks were far
+    /// ahead. A newcomer admits them too, if the clocks are right by now.
     fn admit_times(&mut self, now: Time, times_ms: impl Iterator<Item = u64>) {
         let table = &mut self.shared.table;
         if let Some(latest) = times_ms.max().filter(|latest| *latest > table.max_generation(now))
@@ -249,7 +253,8 @@ impl Engine {
         }
     }
 
-    /// A peer may have refused this node for a generation from a clock that has been corrected since.
+    /// A peer may have refused this node for a generation from a clock that has been corrected
+    /// since.
     fn lower_generation(&mut self, now: Time) {
         let unix_ms = self.view.wall_clock.own_time_ms(self.shared.table.unix_millis(now));
         if let Some(change) = self.shared.table.lower_generation(now, unix_ms) {

@@ -52,8 +52,8 @@ impl Engine {
         Members::new(listed, &self.shared.table, self.agreement(now))
     }
 
-    /// The record of a failed member may outlast the time for which it is listed. Dropping the record early would close
-    /// it at all peers.
+    /// The record of a failed member may outlast the time for which it is listed. Dropping the
+    /// record early would close it at all peers.
     pub(super) fn is_listed(&self, member: &Member, now: Time) -> bool {
         !matches!(member.status(), Status::Failed | Status::Closed)
             || now.since(member.since()) < self.shared.config.missing_ttl
@@ -93,8 +93,9 @@ impl Engine {
         )
     }
 
-    /// The level that the members present at this moment amount to. Those proven dead count as present for
-    /// [`RESTART_GRACE`], and replaced members do not count. The level of [`Engine::cluster_health`] follows it once a period.
+    /// The level that the members present at this moment amount to. Those proven dead count as
+    /// present for [`RESTART_GRACE`], and replaced members do not count. The level of
+    /// [`Engine::cluster_health`] follows it once a period.
     pub fn current_health_level(&self, now: Time) -> HealthLevel {
         let ClusterHealth { present, missing, .. } = self.cluster_health();
         let replacements = &self.view.replacements;
@@ -137,7 +138,8 @@ impl Engine {
         self.shared.heartbeats.get(id).map_or(0, |heartbeat| heartbeat.warning)
     }
 
-    /// Whether the timers of this node fire so late that its machine must be short of processor time.
+    /// Whether the timers of this node fire so late that its machine must be short of processor
+    /// time.
     pub fn is_late(&self, now: Time) -> bool {
         self.view.health.is_late(now, self.shared.config.period)
     }
@@ -170,7 +172,8 @@ impl Engine {
         self.detector.current_period(&self.shared.config)
     }
 
-    /// The local health score (Lifeguard). 0 is healthy. `lifeguard` multiplies timeouts by the score + 1.
+    /// The local health score (Lifeguard). 0 is healthy. `lifeguard` multiplies timeouts by the
+    /// score + 1.
     pub fn local_health(&self) -> u8 {
         self.detector.local_health().score()
     }
@@ -186,8 +189,8 @@ impl Engine {
         self.detector.is_unreached()
     }
 
-    /// Like [`Engine::is_not_reached`], but also before an accusation, which may never come if most members are
-    /// unreachable.
+    /// Like [`Engine::is_not_reached`], but also before an accusation, which may never come if most
+    /// members are unreachable.
     #[doc(hidden)]
     pub fn misses_pings(&self) -> bool {
         self.detector.is_unreached() || self.detector.misses_pings()
@@ -205,8 +208,8 @@ impl Engine {
         self.spread.size_check.loses_large_datagrams()
     }
 
-    /// The failed members that have not returned, and when each failed, the latest first. Their records may be
-    /// gone.
+    /// The failed members that have not returned, and when each failed, the latest first. Their
+    /// records may be gone.
     pub fn missing(&self) -> impl Iterator<Item = (&Name, Time)> {
         self.shared.lost.latest().filter_map(|(id, at)| {
             let recorded = self.shared.table.get(id).map(|record| &record.attributes.name);
@@ -214,7 +217,8 @@ impl Engine {
         })
     }
 
-    /// The members of [`Engine::missing`] as they were last shown, with their accusers and evidence.
+    /// The members of [`Engine::missing`] as they were last shown, with their accusers and
+    /// evidence.
     pub fn missing_members(&self) -> impl Iterator<Item = Member> {
         self.shared_missing_members().map(Arc::unwrap_or_clone)
     }
@@ -245,21 +249,22 @@ impl Engine {
         self.shared.independent_members().0
     }
 
-    /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no event reports, and the
-    /// changes of missing members that came from a peer or a state file, or concern their successors.
-    /// A driver that keeps a snapshot takes another one when this number changes.
+    /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no
+    /// event reports, and the changes of missing members that came from a peer or a state file, or
+    /// concern their successors. A driver that keeps a snapshot takes another one when this number
+    /// changes.
     pub fn stranger_changes(&self) -> u64 {
         self.view.strangers.changes() + self.view.replacements.changes() + self.facts.changes
     }
 
-    /// Whether this node hears no other member, although some are live or missing, or although a seed has stopped
-    /// answering.
+    /// Whether this node hears no other member, although some are live or missing, or although a
+    /// seed has stopped answering.
     pub fn is_isolated(&self) -> bool {
         self.shared.isolated
     }
 
-    /// By how many milliseconds the clocks of most peers with which this node exchanged tables lately are ahead of its own.
-    /// 0 if by less than a minute.
+    /// By how many milliseconds the clocks of most peers with which this node exchanged tables
+    /// lately are ahead of its own. 0 if by less than a minute.
     pub fn clock_difference_ms(&self) -> i64 {
         self.view.wall_clock.difference_ms()
     }

@@ -4,8 +4,9 @@
 //!   no heartbeat for 3 periods ──> Isolated ─┬─ a heartbeat ──────────────────> Reconnected
 //!                                            └─ no member or seed is missing ─> alone, but not isolated
 //! ```
-//! With `swim` and `lifeguard`, the periods are the longest adaptive ones, and a probe must have failed in the silence.
-//! An agent that hears its own sessions is not isolated, because it still judges members.
+//! With `swim` and `lifeguard`, the periods are the longest adaptive ones, and a probe must have
+//! failed in the silence. An agent that hears its own sessions is not isolated, because it still
+//! judges members.
 
 use headcount_state::Time;
 
@@ -23,8 +24,9 @@ pub(super) struct Isolation {
 }
 
 impl Engine {
-    /// After a stall of this node. The peers may have been paused too, so they get a period to answer. That happens
-    /// once in each silence, so that a node that keeps stalling still reports its isolation.
+    /// After a stall of this node. The peers may have been paused too, so they get a period to
+    /// answer. That happens once in each silence, so that a node that keeps stalling still reports
+    /// its isolation.
     pub(super) fn postpone_isolation(&mut self, now: Time) {
         if !self.shared.isolated {
             self.isolation.grace.get_or_insert(now + self.shared.config.period);

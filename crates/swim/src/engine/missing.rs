@@ -1,4 +1,5 @@
-//! Keeps the [facts about members](crate::facts::members), the member table and the missing members in step.
+//! Keeps the [facts about members](crate::facts::members), the member table and the missing members
+//! in step.
 //!
 //! A member is missing if its largest claim is a failure, and it is neither live nor banned.
 
@@ -28,8 +29,9 @@ impl Engine {
         members.into_iter().for_each(|member| self.restore_member(member, None));
     }
 
-    /// Adds a live or missing member of an earlier run: its name, address and zone, and for how long it has been
-    /// missing. If it does not appear, it counts as missing, unless the cluster has kept running. Call it on a new engine.
+    /// Adds a live or missing member of an earlier run: its name, address and zone, and for how
+    /// long it has been missing. If it does not appear, it counts as missing, unless the cluster
+    /// has kept running. Call it on a new engine.
     #[doc(hidden)]
     pub fn restore_member(
         &mut self,
@@ -52,7 +54,8 @@ impl Engine {
         }
     }
 
-    /// This node had the same name in an earlier run, so it replaces no missing member. Call it on a new engine.
+    /// This node had the same name in an earlier run, so it replaces no missing member. Call it on
+    /// a new engine.
     #[doc(hidden)]
     pub fn restore_own_name(&mut self) {
         self.view.replacements.rule_out(self.shared.own.id);
@@ -64,7 +67,8 @@ impl Engine {
         self.view.replacements.decisions().collect()
     }
 
-    /// Adds one of the [`Engine::replacements_to_store`] of an earlier run. Call it on a new engine.
+    /// Adds one of the [`Engine::replacements_to_store`] of an earlier run. Call it on a new
+    /// engine.
     #[doc(hidden)]
     pub fn restore_replacement(&mut self, replacement: (MemberId, Life, MemberId)) {
         self.view.replacements.restore_decision(replacement);
@@ -96,8 +100,8 @@ impl Engine {
         self.facts.confirmation.recalled.iter().map(aged)
     }
 
-    /// Counts the members of the state file as missing once they have had a detection time to appear. They become facts
-    /// when they are accepted.
+    /// Counts the members of the state file as missing once they have had a detection time to
+    /// appear. They become facts when they are accepted.
     pub(super) fn miss_recalled(&mut self, now: Time) {
         let confirmation = &mut self.facts.confirmation;
         if confirmation.recalled.is_empty()
@@ -128,8 +132,8 @@ impl Engine {
         }
     }
 
-    /// The first peer has restarted too, so the file is the best source. Members that were already missing get no time
-    /// to appear: the cluster would look healthy meanwhile.
+    /// The first peer has restarted too, so the file is the best source. Members that were already
+    /// missing get no time to appear: the cluster would look healthy meanwhile.
     pub(super) fn miss_stored_failures(&mut self, now: Time, peer: MemberId) {
         let uptime = now.since(self.shared.started);
         let failures = self.recalled(now).filter(|update| {
@@ -167,7 +171,8 @@ impl Engine {
         let update = match claim.status() {
             Status::Alive | Status::Suspect => {
                 let Some(ended) = known.filter(|known| !known.is_live()) else { return };
-                // All members record the same return, at whichever incarnation they first see the new life.
+                // All members record the same return, at whichever incarnation they first see the
+                // new life.
                 let incarnation =
                     if ended.life() == claim.life() { claim.version.incarnation() } else { 0 };
                 let version = Version::new(claim.life(), incarnation, Status::Alive);
@@ -205,7 +210,8 @@ impl Engine {
         }
     }
 
-    /// Merges a claim if it is in this node's scope. Returns whether it is larger than the known one.
+    /// Merges a claim if it is in this node's scope. Returns whether it is larger than the known
+    /// one.
     fn keep_claim(&mut self, now: Time, update: &Update) -> bool {
         let is_in_scope = update.claim.status() == Status::Failed
             || self.facts.members.claim(update.claim.id).is_some()
@@ -280,8 +286,8 @@ impl Engine {
         }
     }
 
-    /// Forgets a member for an operator. If the member is no longer missing, only the graveyard has its claim, and peers
-    /// need a fact to drop its address.
+    /// Forgets a member for an operator. If the member is no longer missing, only the graveyard has
+    /// its claim, and peers need a fact to drop its address.
     pub(super) fn forget_member(&mut self, now: Time, id: MemberId) {
         self.forget_failure(now, id);
         if self.facts.members.claim(id).is_none()
@@ -291,7 +297,8 @@ impl Engine {
         }
     }
 
-    /// Completes [`Engine::forget_members`] for a peer that only the state file knows, with the version from that file.
+    /// Completes [`Engine::forget_members`] for a peer that only the state file knows, with the
+    /// version from that file.
     #[doc(hidden)]
     pub fn forget_remembered(&mut self, now: Time, id: MemberId, version: Option<Version>) {
         let unknown = || Some(Version::new(older::unknown_life()?, 0, Status::Left));

@@ -9,12 +9,12 @@
 //! ```
 //! The driver owns sockets and clocks. After every input it drains the outputs.
 //!
-//! **Only the engine writes the member table, and no part knows another.** The engine calls a part with a
-//! [`Context`], and applies what the part returns at once, depth first. One generator serves all parts, so
-//! the order of these calls is part of what a seed replays.
+//! **Only the engine writes the member table, and no part knows another.** The engine calls a part
+//! with a [`Context`], and applies what the part returns at once, depth first. One generator serves
+//! all parts, so the order of these calls is part of what a seed replays.
 //!
-//! Events are polled, so that no user code runs inside the protocol. One task owns the engine, so it
-//! needs no lock.
+//! Events are polled, so that no user code runs inside the protocol. One task owns the engine, so
+//! it needs no lock.
 
 mod apply;
 mod bootstrap;

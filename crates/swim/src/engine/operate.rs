@@ -24,11 +24,12 @@ impl Engine {
     }
 
     /// Changes the parameters of the cluster: at this node now, and at the other members within a
-    /// few periods. If the detection time changes, the period becomes a fifth of it, but at least 200 ms and at most 5 s.
+    /// few periods. If the detection time changes, the period becomes a fifth of it, but at least
+    /// 200 ms and at most 5 s.
     ///
     /// # Errors
-    /// [`ConfigError`] if the detection time is out of range, or is lowered below five round trips on
-    /// this node's links. Then nothing changes.
+    /// [`ConfigError`] if the detection time is out of range, or is lowered below five round trips
+    /// on this node's links. Then nothing changes.
     pub fn set_parameters(
         &mut self,
         now: Time,
@@ -62,8 +63,8 @@ impl Engine {
         self.facts.settings.epoch()
     }
 
-    /// Removes a member from the cluster and keeps its name out for a while: at this node now, and at
-    /// the others within a few periods. Replaces an earlier ban of the name.
+    /// Removes a member from the cluster and keeps its name out for a while: at this node now, and
+    /// at the others within a few periods. Replaces an earlier ban of the name.
     ///
     /// # Errors
     /// [`BanError`]: the list is full, or the reason is invalid.
@@ -98,9 +99,9 @@ impl Engine {
         changed
     }
 
-    /// Stops counting dead members as missing, in the whole cluster. Returns the names that are forgotten. It omits live
-    /// members. While members of release 0.1.3 or older are live, each name is banned for a minute, and is omitted if
-    /// there is no room for its ban.
+    /// Stops counting dead members as missing, in the whole cluster. Returns the names that are
+    /// forgotten. It omits live members. While members of release 0.1.3 or older are live, each
+    /// name is banned for a minute, and is omitted if there is no room for its ban.
     #[doc(hidden)]
     pub fn forget_members(&mut self, now: Time, mut names: Vec<Name>) -> Vec<Name> {
         self.wake(now);
@@ -135,7 +136,8 @@ impl Engine {
         self.shared.rng.random_range(1..=EPOCH_STEP_MAX)
     }
 
-    /// Applies the parameters and the bans in force. This node keeps its parameters if it cannot use the new ones.
+    /// Applies the parameters and the bans in force. This node keeps its parameters if it cannot
+    /// use the new ones.
     pub(super) fn enforce_settings(&mut self, now: Time) {
         let wanted = self.facts.settings.parameters();
         if wanted != self.parameters()
@@ -173,8 +175,8 @@ impl Engine {
         });
     }
 
-    /// Begins a new life if others hold this one as evicted and there is no ban: it was lifted before this node heard
-    /// of it, or ended later by their clocks.
+    /// Begins a new life if others hold this one as evicted and there is no ban: it was lifted
+    /// before this node heard of it, or ended later by their clocks.
     pub(super) fn outlive_ban(&mut self, now: Time) {
         if self.facts.settings.eviction_lacks_ban(
             now,
@@ -187,8 +189,8 @@ impl Engine {
         }
     }
 
-    /// Drops bans that are over, ends the lives of banned members, and lets this node return if its own
-    /// ban is over.
+    /// Drops bans that are over, ends the lives of banned members, and lets this node return if its
+    /// own ban is over.
     pub(super) fn enforce_bans(&mut self, now: Time) {
         let clocks = self.clocks(now);
         self.facts.settings.refresh(clocks);

@@ -1,4 +1,5 @@
-//! What the driver says about this node: its identity, its attributes, its seeds, and that it leaves.
+//! What the driver says about this node: its identity, its attributes, its seeds, and that it
+//! leaves.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -77,8 +78,8 @@ pub(super) fn check_size(config: &Config, own: &Attributes) -> Result<(), Error>
 }
 
 impl Engine {
-    /// Changes an attribute of this node. While the node [is damped](crate::Member::damped_until), it publishes
-    /// [`Serving::Starting`] in place of [`Serving::Serving`].
+    /// Changes an attribute of this node. While the node [is damped](crate::Member::damped_until),
+    /// it publishes [`Serving::Starting`] in place of [`Serving::Serving`].
     ///
     /// # Errors
     /// [`Error`] names the bound that the new value exceeds. Nothing has changed then.
@@ -113,8 +114,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Moves this node to another address. It stays the same process, so it keeps its keys. If it was waiting to
-    /// rejoin, it rejoins now: what it learned about the old address and its links says nothing about the new one.
+    /// Moves this node to another address. It stays the same process, so it keeps its keys. If it
+    /// was waiting to rejoin, it rejoins now: what it learned about the old address and its links
+    /// says nothing about the new one.
     ///
     /// # Errors
     /// As [`Engine::set_own`].
@@ -143,9 +145,9 @@ impl Engine {
         self.load = percent.map(|load| load.min(100));
     }
 
-    /// The wall clock shows this Unix time at `now`. Call this when that clock has stepped or drifted.
-    /// [`Engine::clock_difference_ms`] follows at once. The time of the table, by which bans end, follows within a few
-    /// periods, unless most peers agree on another time.
+    /// The wall clock shows this Unix time at `now`. Call this when that clock has stepped or
+    /// drifted. [`Engine::clock_difference_ms`] follows at once. The time of the table, by which
+    /// bans end, follows within a few periods, unless most peers agree on another time.
     pub fn set_wall_clock(&mut self, now: Time, unix_ms: u64) {
         let wall_clock = &mut self.view.wall_clock;
         let cx = &self.shared.at(now);
@@ -164,7 +166,8 @@ impl Engine {
         self.reconnect.set_seeds(seeds, self.shared.table.own_attributes().address);
     }
 
-    /// Says which of the seeds are configured. The others are peers of an earlier run, and fade if they are dead.
+    /// Says which of the seeds are configured. The others are peers of an earlier run, and fade if
+    /// they are dead.
     #[doc(hidden)]
     pub fn set_configured_seeds(&mut self, configured: &[SocketAddr]) {
         self.reconnect.set_configured(configured);
@@ -177,7 +180,8 @@ impl Engine {
         self.reconnect.ping_seed(&mut self.shared.at(now), seed);
     }
 
-    /// The seed addresses at which a live member has answered, each with the address that the member advertises.
+    /// The seed addresses at which a live member has answered, each with the address that the
+    /// member advertises.
     #[doc(hidden)]
     pub fn seeds_of_peers(&self) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
         let answered = self.reconnect.answered();

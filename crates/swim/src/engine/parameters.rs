@@ -1,7 +1,8 @@
 //! Notices members that run with other parameters than this node.
 //!
-//! An operator's `set` reaches all members as a fact. Without one, clusters that were started with different parameters
-//! keep them when they merge. Either might be the one that the operator wants, so no side overrules the other.
+//! An operator's `set` reaches all members as a fact. Without one, clusters that were started with
+//! different parameters keep them when they merge. Either might be the one that the operator wants,
+//! so no side overrules the other.
 
 use headcount_state::Time;
 use headcount_wire::{Heartbeat, Parameters, Target};
@@ -9,8 +10,8 @@ use headcount_wire::{Heartbeat, Parameters, Target};
 use crate::engine::Engine;
 use crate::facts::fetch::always_carries_hash;
 
-/// Periods for which a difference is reported after the last ack that showed one. A subject's acks show it in one of 32
-/// periods on average.
+/// Periods for which a difference is reported after the last ack that showed one. A subject's acks
+/// show it in one of 32 periods on average.
 const DIFFERENCE_PERIODS: u32 = 128;
 
 impl Engine {
@@ -37,8 +38,9 @@ impl Engine {
         })
     }
 
-    /// The hash of the parameters for an ack, or 0 to send none. Of two different sets of parameters, at least one is not
-    /// the default. A node that has only just started may still adopt those of its cluster.
+    /// The hash of the parameters for an ack, or 0 to send none. Of two different sets of
+    /// parameters, at least one is not the default. A node that has only just started may still
+    /// adopt those of its cluster.
     pub(super) fn parameters_hash(&self, now: Time) -> u32 {
         let own = self.facts.settings.parameters_to_send();
         let usual = Parameters { epoch: own.epoch, ..self.facts.default_parameters };

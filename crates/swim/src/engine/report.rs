@@ -146,7 +146,8 @@ impl Engine {
         }
     }
 
-    /// Reports what the kind of a change does not tell. The member had `status` and `attributes` before.
+    /// Reports what the kind of a change does not tell. The member had `status` and `attributes`
+    /// before.
     pub(super) fn report_further_change(
         &mut self,
         change: Change,
@@ -170,7 +171,8 @@ impl Engine {
             ChangeKind::DeadUpdated if id == self.shared.own.id => self.report_own_record(),
             ChangeKind::DeadUpdated => match (has_left(status), has_left(record.claim.status())) {
                 (false, true) => self.report(id, Event::Left),
-                // Peers remember an old leave as closed, so that status is no evidence of a failure.
+                // Peers remember an old leave as closed, so that status is no evidence of a
+                // failure.
                 (true, false) if record.claim.status() == Status::Closed => {
                     self.report(id, Event::Left)
                 }
@@ -181,8 +183,8 @@ impl Engine {
         }
     }
 
-    /// Reports a change of this node's status or attributes. Applications take `Failed` and `Left` to be about a peer,
-    /// so the event is always `Updated`.
+    /// Reports a change of this node's status or attributes. Applications take `Failed` and `Left`
+    /// to be about a peer, so the event is always `Updated`.
     pub(super) fn report_own_record(&mut self) {
         self.report(self.shared.table.own_id(), Event::Updated);
     }

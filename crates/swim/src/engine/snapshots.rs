@@ -5,8 +5,9 @@
 //!   an event names a member ───────────────┼─> these members are read again ──> the next snapshot
 //!   a review, for the volatile members ────┘
 //! ```
-//! An observation of this node, such as flap damping, begins with an event or a changed record. It may end without
-//! either. So a member that has one is volatile, until a review finds that it has none.
+//! An observation of this node, such as flap damping, begins with an event or a changed record. It
+//! may end without either. So a member that has one is volatile, until a review finds that it has
+//! none.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +72,8 @@ impl Snapshots {
         (self.is_review_due, self.is_agreement_stale) = (true, true);
     }
 
-    /// Updates the snapshot. Returns the members that may have changed, in the snapshot or as missing members.
+    /// Updates the snapshot. Returns the members that may have changed, in the snapshot or as
+    /// missing members.
     pub fn update(&mut self, engine: &mut Engine, now: Time) -> Vec<MemberId> {
         let ids = self.take_stale(engine);
         let mut changes = Vec::new();

@@ -14,8 +14,8 @@ impl Engine {
         self.store_news.set_hash(hash);
     }
 
-    /// Sends news about keys to a live member, in a datagram of their own. Nothing comes back, and a lost datagram
-    /// is not repeated.
+    /// Sends news about keys to a live member, in a datagram of their own. Nothing comes back, and
+    /// a lost datagram is not repeated.
     pub fn send_store_news(&mut self, to: MemberId, news: Bytes) {
         if let Some(record) = self.shared.table.get(to).filter(|record| record.is_live()) {
             let news = Outgoing::new(record.attributes.address, Some(to), Body::Store(news));

@@ -28,7 +28,8 @@ struct PartialDatagram {
 }
 
 impl Engine {
-    /// The next datagram to send. It may also open a stream, so call [`Engine::poll_stream`] afterwards.
+    /// The next datagram to send. It may also open a stream, so call [`Engine::poll_stream`]
+    /// afterwards.
     pub fn poll_transmit(&mut self, now: Time) -> Option<Transmit> {
         loop {
             let Some(mut outgoing) = self.shared.outbox.pop() else {
@@ -62,10 +63,12 @@ impl Engine {
         }
     }
 
-    /// The next datagram of a table round. Rounds come after all other datagrams, so that they delay no probe.
+    /// The next datagram of a table round. Rounds come after all other datagrams, so that they
+    /// delay no probe.
     fn poll_table_round(&mut self, now: Time) -> Option<Transmit> {
         if self.spread.table_rounds.is_due() {
-            // A peer keeps the last vitals for as long as it hears this node, so rounds must refresh them.
+            // A peer keeps the last vitals for as long as it hears this node, so rounds must
+            // refresh them.
             let heartbeat =
                 Heartbeat { vitals: Some(self.vitals(now)), ..self.heartbeat(now, false) };
             let proof_of = |claim: &Claim| self.wills.proofs.of(claim).copied();
@@ -200,7 +203,8 @@ impl Engine {
                 self.shared.table.get(recipient).map(|record| record.bare_update(now))
             }
             _ if self.shared.config.as_memberlist() => None,
-            // The graveyard holds a banned member as closed. The member would refute that on every round trip.
+            // The graveyard holds a banned member as closed. The member would refute that on every
+            // round trip.
             Status::Closed if self.facts.settings.is_banned(recipient) => {
                 let closed = self.shared.table.answer(recipient, now)?;
                 Some(Update { claim: closed.claim.with_status(Status::Evicted), ..closed })

@@ -30,8 +30,8 @@ impl Engine {
         }
     }
 
-    /// Handles the datagrams of a caller, and returns the answers. They need no trust in any address, because they
-    /// use the caller's connection.
+    /// Handles the datagrams of a caller, and returns the answers. They need no trust in any
+    /// address, because they use the caller's connection.
     pub(super) fn answer_tunneled(
         &mut self,
         now: Time,

@@ -18,11 +18,12 @@ use crate::spread::dissemination::Priority;
 use crate::timers::Timer;
 use crate::view::agreement::AGREEMENT_PERIODS;
 
-/// A node that knows other members is isolated if it hears none of them for this many of its longest periods.
+/// A node that knows other members is isolated if it hears none of them for this many of its
+/// longest periods.
 pub(super) const ISOLATED_PERIODS: u32 = 3;
 
-/// A node that was out of contact yields its name for this many periods. It learns of a successor from its first table
-/// exchange, which takes far less.
+/// A node that was out of contact yields its name for this many periods. It learns of a successor
+/// from its first table exchange, which takes far less.
 const YIELD_PERIODS: u32 = 30;
 
 impl Engine {
@@ -45,12 +46,14 @@ impl Engine {
         }
     }
 
-    /// This node has stalled, is isolated, or misses half of the members. Another process may have replaced it.
+    /// This node has stalled, is isolated, or misses half of the members. Another process may have
+    /// replaced it.
     fn expect_successor(&mut self, now: Time) {
         self.shared.table.expect_successor(now + self.shared.config.period * YIELD_PERIODS);
     }
 
-    /// Starts over as the only member, and joins again as a newcomer. The addresses of the others are still contacted.
+    /// Starts over as the only member, and joins again as a newcomer. The addresses of the others
+    /// are still contacted.
     fn forget_stale_members(&mut self, now: Time) {
         let was_displaced = own_record(&self.shared.table).is_none();
         self.met_others = false;

@@ -22,7 +22,8 @@ use crate::member::{Member, Members};
 pub enum Event {
     /// The current members. This is always the first event of a stream.
     Snapshot(Members),
-    /// The reader was too slow and has missed events. Rebuild your state from the members in this event.
+    /// The reader was too slow and has missed events. Rebuild your state from the members in this
+    /// event.
     Gap {
         /// Number of events missed.
         missed: u64,
@@ -31,13 +32,13 @@ pub enum Event {
     },
     /// A new member joined.
     Joined(Member),
-    /// A live member changed its address, tags, zone or readiness. Also reports each change of this node's own status:
-    /// when it leaves, is evicted, waits to rejoin, or returns.
+    /// A live member changed its address, tags, zone or readiness. Also reports each change of this
+    /// node's own status: when it leaves, is evicted, waits to rejoin, or returns.
     Updated(Member),
     /// A member is suspected. It can still refute the suspicion.
     Suspected(Member),
-    /// A suspected member is listed as alive again. It has refuted the suspicion, or this node has stopped verifying
-    /// a report of its failure.
+    /// A suspected member is listed as alive again. It has refuted the suspicion, or this node has
+    /// stopped verifying a report of its failure.
     Refuted(Member),
     /// A member was declared failed.
     Failed(Member),
@@ -45,66 +46,74 @@ pub enum Event {
     Recovered(Member),
     /// A member was replaced by a new process with the same name.
     Restarted(Member),
-    /// Name conflict: a new process has taken over the name of a live member. Both processes may still be running.
+    /// Name conflict: a new process has taken over the name of a live member. Both processes may
+    /// still be running.
     NameTaken {
         /// The new process that took over a live member's name.
         member: Member,
-        /// The member's old address. Two processes claimed the member's name, and the process at this address lost.
+        /// The member's old address. Two processes claimed the member's name, and the process at
+        /// this address lost.
         from: SocketAddr,
     },
-    /// A member's recovery period has ended, so the member may receive application requests again. The recovery period
-    /// is a wait that begins when a member rejoins after a failure. See [`Member::recovering_until`].
+    /// A member's recovery period has ended, so the member may receive application requests again.
+    /// The recovery period is a wait that begins when a member rejoins after a failure. See
+    /// [`Member::recovering_until`].
     RecoveryEnded(Member),
-    /// This node cannot reach a live member. Either the link to the member is broken, or this node is isolated. The
-    /// member still counts as alive, but `Member::is_serving` returns false for it on this node.
+    /// This node cannot reach a live member. Either the link to the member is broken, or this node
+    /// is isolated. The member still counts as alive, but `Member::is_serving` returns false for it
+    /// on this node.
     Unreachable(Member),
     /// A member that was unreachable from this node is reachable again.
     Reachable(Member),
-    /// The set of peers that cannot reach the given member has changed. [`Member::unreachable_from`] returns the
-    /// current set.
+    /// The set of peers that cannot reach the given member has changed.
+    /// [`Member::unreachable_from`] returns the current set.
     ReachabilityChanged(Member),
     /// A member left, or was evicted by an operator. May follow [`Event::Failed`].
     Left(Member),
-    /// A dead member's record was dropped, so the member no longer appears in [`Members`]. A failed member still counts
-    /// as missing, until [`Event::Removed`].
+    /// A dead member's record was dropped, so the member no longer appears in [`Members`]. A failed
+    /// member still counts as missing, until [`Event::Removed`].
     Forgotten(MemberId),
-    /// A peer or the state file has reported a failed member that has no record at this node. The member counts as
-    /// missing, and the node's `View` lists it. The node reports this event, not the engine.
+    /// A peer or the state file has reported a failed member that has no record at this node. The
+    /// member counts as missing, and the node's `View` lists it. The node reports this event, not
+    /// the engine.
     Missing(Name),
-    /// The node's `View` no longer lists a member: the member does not count as missing, and its record is gone or older
-    /// than `Config::missing_ttl`. The node reports this event, not the engine.
+    /// The node's `View` no longer lists a member: the member does not count as missing, and its
+    /// record is gone or older than `Config::missing_ttl`. The node reports this event, not the
+    /// engine.
     Removed(Name),
     /// This node is isolated: it knows of other members, but receives no packets from any of them.
     Isolated,
     /// This node is no longer isolated: it receives packets from other members again.
     Reconnected,
-    /// The answer of `Node::doubt` has changed. Call that method for the present doubt. In JSON, the
-    /// field `doubt` has the name of the new doubt, or `null`.
+    /// The answer of `Node::doubt` has changed. Call that method for the present doubt. In JSON,
+    /// the field `doubt` has the name of the new doubt, or `null`.
     ///
-    /// The node reports this event, not the engine. So a doubt that begins while the protocol task is
-    /// stalled is reported when that task runs again. A node that stops ends its events instead.
+    /// The node reports this event, not the engine. So a doubt that begins while the protocol task
+    /// is stalled is reported when that task runs again. A node that stops ends its events instead.
     #[non_exhaustive]
     DoubtChanged {
         // Only a name, because `Doubt` belongs to the node's crate.
         #[doc(hidden)]
         doubt: Option<&'static str>,
     },
-    /// A network partition is likely: several members went silent at the same time. Process crashes are unlikely,
-    /// because the members' hosts did not answer with "connection refused". A `Failed` event is also reported for each
-    /// silent member.
+    /// A network partition is likely: several members went silent at the same time. Process crashes
+    /// are unlikely, because the members' hosts did not answer with "connection refused". A
+    /// `Failed` event is also reported for each silent member.
     CutOff {
-        /// Number of members that stopped responding at the same time, probably because of a network partition.
+        /// Number of members that stopped responding at the same time, probably because of a
+        /// network partition.
         lost: usize,
         /// Number of live members before the partition, including this node.
         of: usize,
     },
-    /// A network partition has healed: members that were cut off are reachable again, and have not restarted. Also
-    /// reported when this node regains contact with the cluster after being isolated. If only one member has returned,
-    /// its process may have been paused instead.
+    /// A network partition has healed: members that were cut off are reachable again, and have not
+    /// restarted. Also reported when this node regains contact with the cluster after being
+    /// isolated. If only one member has returned, its process may have been paused instead.
     Healed {
         /// Number of members that are reachable again.
         returned: usize,
-        /// Number of members that became unreachable in the network partition and have not yet returned.
+        /// Number of members that became unreachable in the network partition and have not yet
+        /// returned.
         missing: usize,
     },
     /// The health level of the cluster has changed.
@@ -114,27 +123,31 @@ pub enum Event {
         /// The cluster's current health, including the new health level.
         health: ClusterHealth,
     },
-    /// Early warning: a member (possibly this node) shows signs of degradation and may fail soon. Membership does not
-    /// change. The warning is reported once, and lasts until [`Event::Steady`] is reported for the same member.
+    /// Early warning: a member (possibly this node) shows signs of degradation and may fail soon.
+    /// Membership does not change. The warning is reported once, and lasts until [`Event::Steady`]
+    /// is reported for the same member.
     Degrading {
         /// The member that shows signs of degradation.
         member: Member,
         /// The member's early-warning score, 50 to 100. Higher is worse.
         warning: u8,
     },
-    /// The early warning of [`Event::Degrading`] has ended: the member has been healthy for ten protocol periods.
+    /// The early warning of [`Event::Degrading`] has ended: the member has been healthy for ten
+    /// protocol periods.
     Steady(Member),
-    /// UDP fails between this node and a member, but TCP works. A firewall may block UDP, or the two nodes may use
-    /// different IP versions. The member stays alive over TCP. Both nodes report this event.
+    /// UDP fails between this node and a member, but TCP works. A firewall may block UDP, or the
+    /// two nodes may use different IP versions. The member stays alive over TCP. Both nodes report
+    /// this event.
     DatagramsLost {
         /// The member that is reachable by TCP but not by UDP.
         member: Member,
-        /// True if datagrams are lost only from this node to the member. False if they are lost from the member to this
-        /// node, or in both directions.
+        /// True if datagrams are lost only from this node to the member. False if they are lost
+        /// from the member to this node, or in both directions.
         outgoing: bool,
     },
-    /// This node's large datagrams are being lost, while its small datagrams arrive: the network's MTU is too small for
-    /// [`Config::datagram_budget`](crate::Config::datagram_budget). The node now sends member tables over TCP.
+    /// This node's large datagrams are being lost, while its small datagrams arrive: the network's
+    /// MTU is too small for [`Config::datagram_budget`](crate::Config::datagram_budget). The node
+    /// now sends member tables over TCP.
     LargeDatagramsLost {
         /// The configured maximum size of a datagram, in bytes.
         bytes: usize,
@@ -146,70 +159,77 @@ pub enum Event {
         /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// This node and at least one peer have different member lists. The comparison covers only peers that this node has
-    /// recently heard from.
+    /// This node and at least one peer have different member lists. The comparison covers only
+    /// peers that this node has recently heard from.
     Diverged {
-        /// Number of peers that have the same member list as this node. Counts only peers that this node has recently
-        /// heard from.
+        /// Number of peers that have the same member list as this node. Counts only peers that this
+        /// node has recently heard from.
         agree: usize,
         /// Number of peers that this node has recently heard from.
         heard: usize,
     },
-    /// Another process uses this node's name and has won the name conflict. This node stays out of the cluster until
-    /// the winning process has ended. The event contains the winner's member record.
+    /// Another process uses this node's name and has won the name conflict. This node stays out of
+    /// the cluster until the winning process has ended. The event contains the winner's member
+    /// record.
     Displaced(Member),
-    /// Name conflict: a second process is trying to join under the name of a live member. The join cannot succeed while
-    /// that member is running. A node reports this event on its first contact with the second process.
+    /// Name conflict: a second process is trying to join under the name of a live member. The join
+    /// cannot succeed while that member is running. A node reports this event on its first contact
+    /// with the second process.
     NameWanted {
         /// The existing member in this name conflict.
         member: Member,
-        /// The IP address of the second process, which is trying to join with a name that is already in use.
+        /// The IP address of the second process, which is trying to join with a name that is
+        /// already in use.
         by: IpAddr,
     },
-    /// This node has rejoined the cluster after losing a name conflict ([`Event::Displaced`]) or being evicted by an
-    /// operator ([`Event::Evicted`]).
+    /// This node has rejoined the cluster after losing a name conflict ([`Event::Displaced`]) or
+    /// being evicted by an operator ([`Event::Evicted`]).
     Returned,
     /// An operator evicted this node. It cannot rejoin until the eviction expires.
     Evicted,
-    /// A member was declared failed, but this node still receives its packets. The member is either waiting to rejoin,
-    /// or unreachable at its advertised address. The event is not repeated while that process keeps sending.
+    /// A member was declared failed, but this node still receives its packets. The member is either
+    /// waiting to rejoin, or unreachable at its advertised address. The event is not repeated while
+    /// that process keeps sending.
     StillHeard {
         /// The member that was declared failed but is still sending packets.
         member: Member,
         /// The source IP address of the member's datagrams.
         from: IpAddr,
     },
-    /// This node's wall clock differs by more than a minute from the clocks of most peers. Only peers that have
-    /// exchanged state with this node are compared.
+    /// This node's wall clock differs by more than a minute from the clocks of most peers. Only
+    /// peers that have exchanged state with this node are compared.
     ClockDiffers {
         /// The difference between this node's clock and the peers' clocks.
         by: Duration,
         /// True if this node's clock is behind the clocks of most peers, and false if it is ahead.
         behind: bool,
     },
-    /// Fast crash detection (`Builder::will`) has wrongly declared this node dead. The feature detects crashes by
-    /// watching for closed connections. This node turns the feature off for itself and keeps running. Peers see a
-    /// restart, because the node takes a new instance id (the random id of one process start).
+    /// Fast crash detection (`Builder::will`) has wrongly declared this node dead. The feature
+    /// detects crashes by watching for closed connections. This node turns the feature off for
+    /// itself and keeps running. Peers see a restart, because the node takes a new instance id (the
+    /// random id of one process start).
     WillUsed,
-    /// This node receives packets from other members, but no member can reach this node at its advertised address.
-    /// Check the advertised address and the firewall.
+    /// This node receives packets from other members, but no member can reach this node at its
+    /// advertised address. Check the advertised address and the firewall.
     ///
-    /// If this node is declared failed as a result, it waits for an incoming ping before rejoining. The wait lasts at
-    /// most ten minutes.
+    /// If this node is declared failed as a result, it waits for an incoming ping before rejoining.
+    /// The wait lasts at most ten minutes.
     NotReached {
         /// This node's advertised address.
         address: SocketAddr,
     },
-    /// This node was declared failed and is waiting to rejoin. Either its network links are losing packets, or no
-    /// member can reach it. The field `wait` says how long the links must stay healthy before the node rejoins.
+    /// This node was declared failed and is waiting to rejoin. Either its network links are losing
+    /// packets, or no member can reach it. The field `wait` says how long the links must stay
+    /// healthy before the node rejoins.
     BackingOff {
         /// Why this node was declared failed.
         reason: Reason,
-        /// How long this node's network links must stay healthy before the node rejoins the cluster.
+        /// How long this node's network links must stay healthy before the node rejoins the
+        /// cluster.
         wait: Duration,
     },
-    /// The cluster-wide failure detection parameters have changed. Also reported when this node joins and adopts the
-    /// cluster's parameters.
+    /// The cluster-wide failure detection parameters have changed. Also reported when this node
+    /// joins and adopts the cluster's parameters.
     ParametersChanged {
         /// The failure detector that the cluster now uses.
         detector: Detector,
@@ -217,12 +237,13 @@ pub enum Event {
         detection_time: Duration,
         /// The protocol period that the cluster now uses.
         period: Duration,
-        /// The member that changed the cluster's failure detection parameters. `None` if the parameters were never
-        /// changed, or if this node does not know that member.
+        /// The member that changed the cluster's failure detection parameters. `None` if the
+        /// parameters were never changed, or if this node does not know that member.
         by: Option<Name>,
     },
-    /// This node's quorum status has changed, for example from majority to minority. If an expected cluster size is
-    /// configured, the event also occurs when the cluster starts or stops exceeding that size.
+    /// This node's quorum status has changed, for example from majority to minority. If an expected
+    /// cluster size is configured, the event also occurs when the cluster starts or stops exceeding
+    /// that size.
     QuorumChanged {
         /// This node's current quorum status, such as majority or minority.
         verdict: QuorumVerdict,
@@ -233,19 +254,20 @@ pub enum Event {
     Seed {
         /// The address of the seed used in this join attempt.
         address: SocketAddr,
-        /// On success, the number of live members that this node now knows, including itself. Otherwise, the reason why
-        /// the join failed.
+        /// On success, the number of live members that this node now knows, including itself.
+        /// Otherwise, the reason why the join failed.
         result: Result<usize, SeedError>,
     },
-    /// The result of a census, in which this node asks every live member whether it has the same member list.
+    /// The result of a census, in which this node asks every live member whether it has the same
+    /// member list.
     Census(Census),
     /// This node's graceful leave is complete: enough peers have acknowledged it.
     Departed {
         /// Number of peers that acknowledged this node's graceful leave.
         acknowledged: usize,
     },
-    /// An internal queue or table has reached 70 % of its capacity. The event is not repeated until usage has fallen
-    /// below 50 %.
+    /// An internal queue or table has reached 70 % of its capacity. The event is not repeated until
+    /// usage has fallen below 50 %.
     NearlyFull {
         /// The name of the internal queue or table that is nearly full.
         what: &'static str,
@@ -256,15 +278,16 @@ pub enum Event {
     },
 }
 
-/// Defines [`Event::name`] and [`Event::NAMES`] from one list, so that no event is missing in either.
+/// Defines [`Event::name`] and [`Event::NAMES`] from one list, so that no event is missing in
+/// either.
 macro_rules! event_names {
     ($($event:pat => $name:literal,)*) => {
         impl Event {
             /// The names of all events.
             pub const NAMES: &[&str] = &[$($name),*];
 
-            /// The name of the event in lower case with underscores, as shown in logs and metrics. The name is the same
-            /// in all releases.
+            /// The name of the event in lower case with underscores, as shown in logs and metrics.
+            /// The name is the same in all releases.
             pub fn name(&self) -> &'static str {
                 match self {
                     $($event => $name,)*
@@ -330,8 +353,8 @@ impl Event {
         Event::DoubtChanged { doubt }
     }
 
-    /// A snapshot of the affected member, taken when the event occurred. `None` if the event does not carry a `Member`
-    /// value.
+    /// A snapshot of the affected member, taken when the event occurred. `None` if the event does
+    /// not carry a `Member` value.
     pub fn member(&self) -> Option<&Member> {
         match self {
             Event::Joined(member)
@@ -383,8 +406,8 @@ pub enum SeedError {
         /// Why the seed rejected the join, as text.
         detail: String,
     },
-    /// A joining node adopts the cluster's failure detection parameters, but this node does not support their values.
-    /// Contains the reason.
+    /// A joining node adopts the cluster's failure detection parameters, but this node does not
+    /// support their values. Contains the reason.
     #[error("{0}")]
     Parameters(String),
     /// The process at the address is not a node of this cluster.

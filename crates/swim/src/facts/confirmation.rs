@@ -1,13 +1,15 @@
-//! Decides on the unconfirmed facts of a state file, which may be outdated or belong to another cluster.
-//! The file and the public names call them `doubtful`.
+//! Decides on the unconfirmed facts of a state file, which may be outdated or belong to another
+//! cluster. The file and the public names call them `doubtful`.
 //!
 //! ```text
 //!   start ── meets an established peer ──────────────> dropped, and this node is established
 //!     └───── meets another peer ── 3 s ──> accepted ── 2 s ──> established
 //! ```
-//! The two seconds let nodes that start together all accept their files before one of them is established.
+//! The two seconds let nodes that start together all accept their files before one of them is
+//! established.
 //!
-//! A session borrows the unconfirmed settings of its agent. It drops them in the same way, but only the agent accepts them.
+//! A session borrows the unconfirmed settings of its agent. It drops them in the same way, but only
+//! the agent accepts them.
 
 use std::time::Duration;
 
@@ -23,7 +25,8 @@ pub(crate) struct Confirmation {
     has_met_established: bool,
     is_decided: bool,
     is_borrowed: bool,
-    /// The file's unconfirmed claims, with their ages at the start. A live member appears as a failure without age.
+    /// The file's unconfirmed claims, with their ages at the start. A live member appears as a
+    /// failure without age.
     pub(crate) recalled: Vec<Update>,
     /// Whether the recalled members have had their time to appear.
     pub(crate) has_waited: bool,
@@ -32,7 +35,8 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    /// This node has met a member on another host. Returns whether it must drop its unconfirmed facts.
+    /// This node has met a member on another host. Returns whether it must drop its unconfirmed
+    /// facts.
     pub(crate) fn meet(&mut self, now: Time, is_peer_established: bool) -> bool {
         self.first_meeting.get_or_insert(now);
         self.has_met_established |= is_peer_established;
@@ -46,7 +50,8 @@ impl Confirmation {
             && !std::mem::replace(&mut self.is_decided, true)
     }
 
-    /// This node is a session, and its unconfirmed facts are those of its agent. Returns whether they still apply.
+    /// This node is a session, and its unconfirmed facts are those of its agent. Returns whether
+    /// they still apply.
     pub(crate) fn borrow(&mut self) -> bool {
         self.is_borrowed = true;
         !self.is_decided

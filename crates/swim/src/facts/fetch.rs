@@ -11,7 +11,8 @@ use crate::shared::streams::Role;
 /// One in this many acks carries the hash of the facts.
 const ACKS_PER_HASH: u32 = 4;
 
-/// After a failure or a leave, hashes differ until gossip has spread it. They are ignored for this many periods.
+/// After a failure or a leave, hashes differ until gossip has spread it. They are ignored for this
+/// many periods.
 const QUIET_PERIODS: u32 = 5;
 
 /// In a cluster that is never quiet, a difference counts once in this many periods.
@@ -28,7 +29,8 @@ const RUNNING_MAX: usize = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
-    /// Whether an established cluster has found this node, which has not taken that cluster's parameters yet.
+    /// Whether an established cluster has found this node, which has not taken that cluster's
+    /// parameters yet.
     pub(crate) needs_parameters: bool,
     /// In a session: the hash of all facts of the peer that it fetched from last.
     pub(crate) merged_hash: u32,
@@ -45,7 +47,8 @@ pub(crate) struct Fetches {
     announces_until: Time,
 }
 
-/// Whether the ack with this random nonce carries the hash of the facts, whatever the state of its sender.
+/// Whether the ack with this random nonce carries the hash of the facts, whatever the state of its
+/// sender.
 pub(crate) fn always_carries_hash(nonce: u32) -> bool {
     nonce.is_multiple_of(ACKS_PER_HASH)
 }
@@ -56,8 +59,8 @@ impl Fetches {
         now < self.announces_until || always_carries_hash(nonce)
     }
 
-    /// A state file has added facts, which no gossip carries. A new epoch would spread them sooner, but an older member
-    /// would then give up its bans and parameters, even if it is down now.
+    /// A state file has added facts, which no gossip carries. A new epoch would spread them sooner,
+    /// but an older member would then give up its bans and parameters, even if it is down now.
     pub(crate) fn announce(&mut self, cx: &Context<'_>) {
         self.announces_until = cx.now + cx.config.period * BUSY_PERIODS;
     }
@@ -110,7 +113,8 @@ impl Fetches {
         }
     }
 
-    /// Opens a table exchange that asks an older member for its missing members, which it sends only to a joiner.
+    /// Opens a table exchange that asks an older member for its missing members, which it sends
+    /// only to a joiner.
     pub(crate) fn begin_with_older(
         &mut self,
         cx: &mut Context<'_>,

@@ -11,20 +11,21 @@ use headcount_wire::Facts;
 /// At most this many claims are kept.
 pub(super) const CLAIMS_MAX: usize = 16_384;
 
-/// Claims are compared in this many groups, so that a fetch transfers little besides the differences.
+/// Claims are compared in this many groups, so that a fetch transfers little besides the
+/// differences.
 const BUCKETS: usize = 64;
 
 /// Which claims a node keeps. Two nodes compare their claims in the smaller of their scopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Scope {
-    /// Failures, and the claims that have replaced them at this node. This is the scope of a session. If a session
-    /// takes an outdated failure, it fetches the leave that outranks it.
+    /// Failures, and the claims that have replaced them at this node. This is the scope of a
+    /// session. If a session takes an outdated failure, it fetches the leave that outranks it.
     Failures,
     All,
 }
 
-/// The largest claim about each member that has failed or left, by the time of that event. A forgotten or banned
-/// member counts as left, which outranks its failure.
+/// The largest claim about each member that has failed or left, by the time of that event. A
+/// forgotten or banned member counts as left, which outranks its failure.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberFacts {
     failures: DelayMap<MemberId, Box<Failure>>,
@@ -76,7 +77,8 @@ impl Default for MemberFacts {
 }
 
 impl MemberFacts {
-    /// Returns whether the claim is larger than the known one. Of equal claims, the earlier time is kept.
+    /// Returns whether the claim is larger than the known one. Of equal claims, the earlier time is
+    /// kept.
     pub(crate) fn merge(&mut self, now: Time, update: &Update) -> bool {
         let claim = Claim { over: None, ..update.claim };
         let since = now - update.age;

@@ -1,5 +1,5 @@
-//! What a cluster knows besides its member table: bans, parameters and missing members. They are small versioned
-//! facts, whose merge is commutative, associative and idempotent.
+//! What a cluster knows besides its member table: bans, parameters and missing members. They are
+//! small versioned facts, whose merge is commutative, associative and idempotent.
 //!
 //! ```text
 //!   a command ── a larger epoch in acks ──┐
@@ -7,8 +7,9 @@
 //!   a join ───────────────────────────────┘                                     ^
 //!   state file ──> unconfirmed facts ── unless the first peers are established ─┘
 //! ```
-//! A node takes facts only from the answer on a stream that it opened itself, to a seed or to a member at its recorded
-//! address. It never believes a claim that a member was evicted, but only the ban.
+//! A node takes facts only from the answer on a stream that it opened itself, to a seed or to a
+//! member at its recorded address. It never believes a claim that a member was evicted, but only
+//! the ban.
 
 pub(crate) mod confirmation;
 pub(crate) mod fetch;
@@ -51,7 +52,8 @@ pub(crate) struct ClusterFacts {
     pub(crate) changes: u64,
     /// Why this node cannot use the parameters of its cluster, and the epoch in which that holds.
     pub(crate) conflict: Option<(u32, String)>,
-    /// A process that has other parameters, those of this node, and when an ack last showed a difference.
+    /// A process that has other parameters, those of this node, and when an ack last showed a
+    /// difference.
     pub(crate) differing: Option<(Target, Parameters, Time)>,
     pub(crate) default_parameters: Parameters,
 }
@@ -82,14 +84,15 @@ impl ClusterFacts {
         self.settings.hash() ^ self.members.hash(Scope::All)
     }
 
-    /// Whether this node has merged all facts with this hash. Members of release 0.1.4 send no other hash, not even to
-    /// a session.
+    /// Whether this node has merged all facts with this hash. Members of release 0.1.4 send no
+    /// other hash, not even to a session.
     pub(crate) fn has_merged(&self, hash: u32) -> bool {
         hash == self.hash() || hash == self.fetches.merged_hash
     }
 
-    /// The hash of the settings and of the claims in a scope. With [`Scope::Failures`] it is never 0, because peers
-    /// ignore that value, and a session would not notice that the last failure is forgotten.
+    /// The hash of the settings and of the claims in a scope. With [`Scope::Failures`] it is never
+    /// 0, because peers ignore that value, and a session would not notice that the last failure is
+    /// forgotten.
     pub(crate) fn hash_of(&self, scope: Scope) -> u32 {
         match scope {
             Scope::Failures => (self.settings.hash() ^ self.members.hash(scope)) | 1,
@@ -112,7 +115,8 @@ impl ClusterFacts {
         FactsMessage { buckets: self.members.buckets(scope).to_vec(), cursor, ..self.summary(now) }
     }
 
-    /// One page of the facts that a caller with this scope may lack. A request without buckets gets no claims.
+    /// One page of the facts that a caller with this scope may lack. A request without buckets gets
+    /// no claims.
     pub(crate) fn answer(&self, now: Time, request: &FactsMessage, scope: Scope) -> FactsMessage {
         let settings =
             (request.settings_hash != self.settings.hash()).then(|| self.settings.ordinary());

@@ -1,8 +1,8 @@
-//! What only releases up to 0.1.3 need. They have one list of bans and one set of parameters, and replace both by those
-//! of a larger epoch.
+//! What only releases up to 0.1.3 need. They have one list of bans and one set of parameters, and
+//! replace both by those of a larger epoch.
 //!
-//! Their settings form one more fact, in which the larger epoch wins. It overrides facts with smaller epochs, and
-//! yields to the others.
+//! Their settings form one more fact, in which the larger epoch wins. It overrides facts with
+//! smaller epochs, and yields to the others.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use headcount_wire::{
 
 use crate::facts::confirmation::ESTABLISHED_AFTER;
 
-/// Older members forget a missing member only if it is banned. This is long enough for all of them to notice.
+/// Older members forget a missing member only if it is banned. This is long enough for all of them
+/// to notice.
 pub(crate) const FORGET_BAN: Duration = Duration::from_secs(60);
 
 /// The latest settings from an older member or file.
@@ -29,7 +30,8 @@ pub(super) struct OlderSettings {
 
 impl OlderSettings {
     pub(super) fn merge(&mut self, facts: &Facts) {
-        // Two lists of one epoch differ in what a clock has ended, and that clock may have been wrong.
+        // Two lists of one epoch differ in what a clock has ended, and that clock may have been
+        // wrong.
         let (epoch, bans) = (facts.older_epoch, &facts.older_bans);
         if (epoch, bans.len(), bans) > (self.epoch, self.bans.len(), &self.bans) {
             (self.epoch, self.bans) = (epoch, bans.clone());
@@ -45,7 +47,8 @@ impl OlderSettings {
         self.bans.iter()
     }
 
-    /// Drops the list if it bans this member. A shorter list of the same epoch would lose against its own copies.
+    /// Drops the list if it bans this member. A shorter list of the same epoch would lose against
+    /// its own copies.
     pub(super) fn drop_list_with(&mut self, id: MemberId) {
         if self.bans.iter().any(|ban| ban.name.id() == id) {
             *self = OlderSettings::default();
@@ -84,7 +87,8 @@ pub(crate) fn within_limit(mut bans: Vec<Ban>) -> Vec<Ban> {
     bans
 }
 
-/// Translates the hello of an older member. Its settings count if their epoch is larger than `known_epoch`.
+/// Translates the hello of an older member. Its settings count if their epoch is larger than
+/// `known_epoch`.
 pub(crate) fn message(heartbeat: &Heartbeat, hello: &Hello, known_epoch: u32) -> FactsMessage {
     let newer = hello.parameters.filter(|parameters| parameters.epoch > known_epoch);
     let facts =
@@ -104,7 +108,8 @@ pub(crate) fn is_any_live(table: &Table) -> bool {
     table.live().any(|record| record.attributes.protocol.max < FACTS_VERSION)
 }
 
-/// The life of a member from an older state file, which has no claims. Every real claim supersedes it.
+/// The life of a member from an older state file, which has no claims. Every real claim supersedes
+/// it.
 pub(crate) fn unknown_life() -> Option<Life> {
     Some(Life { generation: 0, instance: Instance::from_u64(1)? })
 }

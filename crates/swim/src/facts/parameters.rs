@@ -25,8 +25,8 @@ impl Detector {
 }
 
 impl Config {
-    /// This node's own configuration with other cluster parameters. The intervals follow another period, and lifetimes
-    /// that would be too short are raised.
+    /// This node's own configuration with other cluster parameters. The intervals follow another
+    /// period, and lifetimes that would be too short are raised.
     fn with_detection(
         &self,
         detector: Detector,
@@ -55,8 +55,8 @@ impl Config {
         }
     }
 
-    /// The parameters for an operator's `set`, if they are in range and the links are fast enough. The period of
-    /// `in_force` stays unless the detection time changes.
+    /// The parameters for an operator's `set`, if they are in range and the links are fast enough.
+    /// The period of `in_force` stays unless the detection time changes.
     pub(crate) fn new_parameters(
         &self,
         in_force: &Config,

@@ -11,7 +11,8 @@ use crate::facts::older::OlderSettings;
 /// At most this many bans and liftings are kept.
 pub(super) const BAN_FACTS_MAX: usize = 1_024;
 
-/// One last-writer-wins register for each banned name, and one for the parameters. Contents break ties.
+/// One last-writer-wins register for each banned name, and one for the parameters. Contents break
+/// ties.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct SettingFacts {
     pub(super) bans: BTreeMap<MemberId, BanFact>,
@@ -28,7 +29,8 @@ impl SettingFacts {
 
     pub(super) fn merge_ban(&mut self, fact: &BanFact) {
         let known = self.bans.entry(fact.ban.name.id()).or_insert_with(|| fact.clone());
-        // A lifting or a short ban must outlast the long ban that it replaced, which an old file may still have.
+        // A lifting or a short ban must outlast the long ban that it replaced, which an old file
+        // may still have.
         let keep_until_ms = known.keep_until_ms.max(fact.keep_until_ms);
         if *fact > *known {
             known.clone_from(fact);
@@ -36,7 +38,8 @@ impl SettingFacts {
         known.keep_until_ms = keep_until_ms;
     }
 
-    /// Drops the facts that no longer matter at this time. Beyond the limit the oldest go, and active bans go last.
+    /// Drops the facts that no longer matter at this time. Beyond the limit the oldest go, and
+    /// active bans go last.
     pub(super) fn expire(&mut self, unix_ms: u64) {
         self.bans.retain(|_, fact| fact.keep_until_ms > unix_ms);
         let excess = self.bans.len().saturating_sub(BAN_FACTS_MAX);

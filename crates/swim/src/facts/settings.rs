@@ -1,4 +1,5 @@
-//! The bans and parameters of one node: its facts, the commands that add to them, and what is in force.
+//! The bans and parameters of one node: its facts, the commands that add to them, and what is in
+//! force.
 
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use headcount_wire::{
 use crate::facts::older;
 use crate::facts::setting_facts::SettingFacts;
 
-/// A command adds a random step to the epoch, at most this large. So simultaneous commands get different epochs, which
-/// older releases need.
+/// A command adds a random step to the epoch, at most this large. So simultaneous commands get
+/// different epochs, which older releases need.
 pub(crate) const EPOCH_STEP_MAX: u32 = 1 << 12;
 
 /// No clock raises the epoch above this, which leaves room for 65,536 more changes.
@@ -53,7 +54,8 @@ pub(crate) struct Settings {
     epoch: u32,
     /// The parameters that apply unless an operator has set some. They are not stored.
     agreed: Parameters,
-    /// Whether this process has neither joined nor run a command, so that a ban of itself comes from its file.
+    /// Whether this process has neither joined nor run a command, so that a ban of itself comes
+    /// from its file.
     is_as_stored: bool,
     /// See [`Settings::expect_own_ban`].
     own_ban_expected_since: Option<Time>,
@@ -132,8 +134,9 @@ impl Settings {
         Parameters { epoch: self.epoch, ..self.ordinary.parameters().unwrap_or(self.agreed) }
     }
 
-    /// The bans for a hello. It includes those that have ended by this node's time but not by a peer's. Otherwise a
-    /// command on a host whose clock is ahead would lift them at all older members.
+    /// The bans for a hello. It includes those that have ended by this node's time but not by a
+    /// peer's. Otherwise a command on a host whose clock is ahead would lift them at all older
+    /// members.
     pub(crate) fn bans_to_send(&self, clocks: Clocks) -> Vec<Ban> {
         older::within_limit(self.ordinary.bans_at(clocks.earliest_ms))
     }
@@ -219,12 +222,14 @@ impl Settings {
         self.ordinary.merge(&message.facts);
         self.refresh(clocks);
         let has_changed = before != self.in_force();
-        // A result that neither side had under the larger epoch needs a new one. Older members send no hash.
+        // A result that neither side had under the larger epoch needs a new one. Older members send
+        // no hash.
         let is_peers_result = epoch > self.epoch && [0, self.hash].contains(&message.settings_hash);
         self.epoch = self.epoch.max(epoch).saturating_add((has_changed && !is_peers_result).into());
     }
 
-    /// The bans and parameters without their order and epoch, which differ between the hellos of older members.
+    /// The bans and parameters without their order and epoch, which differ between the hellos of
+    /// older members.
     fn in_force(&self) -> (Vec<Ban>, Parameters) {
         (sorted_distinct(self.bans.iter().cloned()), Parameters { epoch: 0, ..self.parameters() })
     }
@@ -242,7 +247,8 @@ impl Settings {
         self.refresh(clocks);
     }
 
-    /// Adds the unconfirmed facts of this session's agent. A ban of the session itself outlasts its join.
+    /// Adds the unconfirmed facts of this session's agent. A ban of the session itself outlasts its
+    /// join.
     pub(crate) fn borrow_unconfirmed(&mut self, clocks: Clocks, unconfirmed: &Facts) {
         self.is_as_stored = false;
         self.restore(clocks, 0, &Facts::default(), unconfirmed);
@@ -265,8 +271,8 @@ impl Settings {
         (dropped.bans_at(clocks.own_ms), dropped.parameters())
     }
 
-    /// Call it before merging the facts of a seed. Nobody fetches from a node that starts with a ban of itself, so a
-    /// ban that the cluster lacks would keep it out unnoticed.
+    /// Call it before merging the facts of a seed. Nobody fetches from a node that starts with a
+    /// ban of itself, so a ban that the cluster lacks would keep it out unnoticed.
     pub(crate) fn drop_stored_ban_of(&mut self, own: MemberId) {
         if std::mem::take(&mut self.is_as_stored) && self.is_banned(own) {
             for facts in [&mut self.ordinary, &mut self.unconfirmed] {

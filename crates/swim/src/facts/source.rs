@@ -1,13 +1,15 @@
 //! Which peers a new process asks for the facts that it has missed.
 //!
-//! A peer that restarted at the same time may know as little as this process. So the process asks the first member on
-//! another host, and later each one that has been running longer than all that it has asked. Comparing hashes cannot
-//! replace this, because members of releases up to 0.1.3 send none.
+//! A peer that restarted at the same time may know as little as this process. So the process asks
+//! the first member on another host, and later each one that has been running longer than all that
+//! it has asked. Comparing hashes cannot replace this, because members of releases up to 0.1.3 send
+//! none.
 
 use headcount_state::Time;
 use headcount_wire::Heartbeat;
 
-/// A peer must have started this much earlier to count as running longer. Heartbeats have uptimes in whole seconds.
+/// A peer must have started this much earlier to count as running longer. Heartbeats have uptimes
+/// in whole seconds.
 const LEAD_MIN_MS: i64 = 2_000;
 
 /// The longest-running member on another host whose facts this process has merged completely.

@@ -270,8 +270,8 @@ struct World {
     has_restarted: bool,
 }
 
-/// Two commands, one write of a file, one crash and any number of fetches, in every order. The last node has an
-/// unconfirmed ban.
+/// Two commands, one write of a file, one crash and any number of fetches, in every order. The last
+/// node has an unconfirmed ban.
 struct ThreeNodes;
 
 const UNCONFIRMED: usize = 9;

@@ -22,7 +22,8 @@ pub(super) struct MemberList {
     origin: Arc<()>,
     /// The number of changes since the empty list.
     version: u64,
-    /// The members of the latest changes, newest first. The second part is dropped when the first one is full.
+    /// The members of the latest changes, newest first. The second part is dropped when the first
+    /// one is full.
     changed: [ListSync<Name>; 2],
     /// Built for the first reader of the whole list.
     slice: OnceLock<Box<[Member]>>,

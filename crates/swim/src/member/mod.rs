@@ -16,8 +16,8 @@ use headcount_state::{
 pub use accusation::Accusation;
 pub use snapshot::Members;
 
-/// How long log, history and health level wait for a member that is [proven dead](Member::is_proven_dead). If it
-/// restarts meanwhile, they show only the restart.
+/// How long log, history and health level wait for a member that is
+/// [proven dead](Member::is_proven_dead). If it restarts meanwhile, they show only the restart.
 pub const RESTART_GRACE: Duration = Duration::from_secs(1);
 
 /// The name of the agent, if the member carries the tag of an HTTP session.
@@ -80,8 +80,8 @@ impl Member {
         }
     }
 
-    /// Builds a member from a membership update that another node has sent. Returns `None` if the update does not
-    /// include the member's attributes.
+    /// Builds a member from a membership update that another node has sent. Returns `None` if the
+    /// update does not include the member's attributes.
     pub fn reported(update: &Update, now: Time) -> Option<Member> {
         let attributes = update.attributes.as_ref()?;
         let claim = &update.claim;
@@ -130,14 +130,15 @@ impl Member {
         self.status.is_live()
     }
 
-    /// Whether fast crash detection has proved that the member's process ended while its host stayed up. Detection
-    /// takes only milliseconds. Even if the process restarts at once, this method returns true for a short time.
+    /// Whether fast crash detection has proved that the member's process ended while its host
+    /// stayed up. Detection takes only milliseconds. Even if the process restarts at once, this
+    /// method returns true for a short time.
     pub fn is_proven_dead(&self) -> bool {
         self.observed.proven_dead
     }
 
-    /// Whether an agent runs this member for a process that renews a session over HTTP. That process may still run
-    /// when the member's ports are closed.
+    /// Whether an agent runs this member for a process that renews a session over HTTP. That
+    /// process may still run when the member's ports are closed.
     #[doc(hidden)]
     pub fn is_session(&self) -> bool {
         self.tags().contains_key("session")
@@ -154,37 +155,43 @@ impl Member {
         ready && !self.is_recovering() && !self.is_unreachable()
     }
 
-    /// Whether the member has rejoined after a failure or repeated crashes, and must still wait before it receives
-    /// work. See [`Member::recovering_until`].
+    /// Whether the member has rejoined after a failure or repeated crashes, and must still wait
+    /// before it receives work. See [`Member::recovering_until`].
     pub fn is_recovering(&self) -> bool {
         self.recovering_until().is_some()
     }
 
-    /// The time at which the member's recovery wait ends, on this node's clock. `None` if the member is not waiting.
-    /// The wait keeps work away from a member that has just rejoined and might fail again.
+    /// The time at which the member's recovery wait ends, on this node's clock. `None` if the
+    /// member is not waiting. The wait keeps work away from a member that has just rejoined and
+    /// might fail again.
     ///
-    /// If the member rejoins without restarting, the wait equals the failure detection time. If the member has crashed
-    /// and restarted twice within ten minutes, the wait is at least 30 s. A single restart causes no wait.
+    /// If the member rejoins without restarting, the wait equals the failure detection time. If the
+    /// member has crashed and restarted twice within ten minutes, the wait is at least 30 s. A
+    /// single restart causes no wait.
     ///
-    /// At most a tenth of the members wait at the same time. In a small cluster, the limit is one member. Any further
-    /// members skip the wait, so most members receive work as soon as a partition heals.
+    /// At most a tenth of the members wait at the same time. In a small cluster, the limit is one
+    /// member. Any further members skip the wait, so most members receive work as soon as a
+    /// partition heals.
     pub fn recovering_until(&self) -> Option<Time> {
         self.observed.recovering_until
     }
 
-    /// The time at which flap damping ends for the member, on this node's clock. `None` if the member is not damped.
-    /// Flap damping keeps work away from a member that fails repeatedly.
+    /// The time at which flap damping ends for the member, on this node's clock. `None` if the
+    /// member is not damped. Flap damping keeps work away from a member that fails repeatedly.
     ///
-    /// Damping starts after four outages within ten minutes, and ends after three minutes without an outage. A damped
-    /// member has the serving state [`Serving::Starting`]. Damping ends early if less than half of the member's pool
-    /// would be left serving. The pool consists of all live members with the same tags and zone.
+    /// Damping starts after four outages within ten minutes, and ends after three minutes without
+    /// an outage. A damped member has the serving state [`Serving::Starting`]. Damping ends early
+    /// if less than half of the member's pool would be left serving. The pool consists of all live
+    /// members with the same tags and zone.
     ///
-    /// Only the damped member knows the exact end time. Other nodes estimate it from the recoveries that they observed.
+    /// Only the damped member knows the exact end time. Other nodes estimate it from the recoveries
+    /// that they observed.
     pub fn damped_until(&self) -> Option<Time> {
         self.observed.damped_until.filter(|_| self.is_live() && self.serving() == Serving::Starting)
     }
 
-    /// Whether the member has lately failed and returned repeatedly. For the list of problems, and no part of the API.
+    /// Whether the member has lately failed and returned repeatedly. For the list of problems, and
+    /// no part of the API.
     #[doc(hidden)]
     pub fn is_flapping(&self, now: Time) -> bool {
         self.is_live() && now < self.observed.flaps_until
@@ -196,21 +203,24 @@ impl Member {
     /// - The member has not answered this node's pings for three times the detection time.
     /// - This node is isolated: all other members have been silent for the detection time.
     ///
-    /// The first two cases require the `observers` failure detector, and apply only to members that this node pings.
+    /// The first two cases require the `observers` failure detector, and apply only to members that
+    /// this node pings.
     pub fn is_unreachable(&self) -> bool {
         self.is_live() && self.observed.unreachable
     }
 
-    /// Whether UDP fails between this node and the member, so that they communicate only over TCP. See
-    /// [`Event::DatagramsLost`](crate::Event::DatagramsLost).
+    /// Whether UDP fails between this node and the member, so that they communicate only over TCP.
+    /// See [`Event::DatagramsLost`](crate::Event::DatagramsLost).
     pub fn has_lost_datagrams(&self) -> bool {
         self.is_live() && self.observed.datagrams_lost
     }
 
-    /// The sorted ids of the peers that report this member as unreachable. Other peers can still reach the member.
+    /// The sorted ids of the peers that report this member as unreachable. Other peers can still
+    /// reach the member.
     ///
-    /// A peer reports a member as unreachable after 15 protocol periods without contact. Each peer reports at most
-    /// eight members. A node keeps reports from at most 1,024 peers. Up to that limit, all nodes return the same list.
+    /// A peer reports a member as unreachable after 15 protocol periods without contact. Each peer
+    /// reports at most eight members. A node keeps reports from at most 1,024 peers. Up to that
+    /// limit, all nodes return the same list.
     pub fn unreachable_from(&self) -> &[MemberId] {
         &self.observed.reporters
     }
@@ -221,21 +231,23 @@ impl Member {
         self.observed.namesake
     }
 
-    /// If this member was declared failed but its packets still arrive, returns their source IP address. Such a member
-    /// is either waiting to rejoin, or unreachable at its advertised address. `None` for all other members.
+    /// If this member was declared failed but its packets still arrive, returns their source IP
+    /// address. Such a member is either waiting to rejoin, or unreachable at its advertised
+    /// address. `None` for all other members.
     pub fn heard_from(&self) -> Option<IpAddr> {
         self.observed.heard_from
     }
 
-    /// The last eight events in which the member was suspected, was declared failed, or refuted such an accusation. The
-    /// oldest event comes first. A node keeps this history for the 1,024 most recently accused members.
+    /// The last eight events in which the member was suspected, was declared failed, or refuted
+    /// such an accusation. The oldest event comes first. A node keeps this history for the 1,024
+    /// most recently accused members.
     pub fn accusations(&self) -> &[Accusation] {
         self.observed.accusations.as_deref().unwrap_or_default()
     }
 
-    /// The member's generation number and instance id (a random id of its process). Together they identify one
-    /// continuous stay in the cluster. The pair changes when the member restarts. It may also change when the member
-    /// rejoins after a failure.
+    /// The member's generation number and instance id (a random id of its process). Together they
+    /// identify one continuous stay in the cluster. The pair changes when the member restarts. It
+    /// may also change when the member rejoins after a failure.
     pub fn life(&self) -> Life {
         self.life
     }
@@ -250,14 +262,15 @@ impl Member {
         self.since
     }
 
-    /// The id of the peer that suspected this member or declared it failed. `None` if the member is neither suspect nor
-    /// failed.
+    /// The id of the peer that suspected this member or declared it failed. `None` if the member is
+    /// neither suspect nor failed.
     pub fn accuser(&self) -> Option<MemberId> {
         self.accuser
     }
 
-    /// The evidence on which the member was suspected or declared failed. All nodes show the same evidence. `None` if
-    /// the member is neither suspect nor failed. Always `None` with the detectors `swim` and `lifeguard`.
+    /// The evidence on which the member was suspected or declared failed. All nodes show the same
+    /// evidence. `None` if the member is neither suspect nor failed. Always `None` with the
+    /// detectors `swim` and `lifeguard`.
     ///
     /// The evidence names the reason, the age of the last ack, and up to four witnesses.
     pub fn evidence(&self) -> Option<&Evidence> {
@@ -284,7 +297,8 @@ impl Member {
         &self.attributes.tags
     }
 
-    /// The ids of the encryption keys that the member accepts. The member's preferred key comes first.
+    /// The ids of the encryption keys that the member accepts. The member's preferred key comes
+    /// first.
     pub fn keys(&self) -> KeyIds {
         self.attributes.keys
     }
@@ -299,7 +313,8 @@ impl Member {
         self.observed != lasting
     }
 
-    /// The member as it is kept once its record is gone. Nothing tells then whether it is still heard.
+    /// The member as it is kept once its record is gone. Nothing tells then whether it is still
+    /// heard.
     pub(crate) fn without_record(mut self) -> Member {
         self.observed.heard_from = None;
         self

@@ -13,9 +13,9 @@ use crate::member::list::MemberList;
 
 /// A snapshot of all members that this node sees, itself included, sorted by name.
 ///
-/// Immutable and cheap to clone. Reading it never waits for the protocol. [`Members::get`] takes logarithmic
-/// time, and [`Members::len`] constant time. The first iteration after a change copies the list, and later ones share that
-/// copy.
+/// Immutable and cheap to clone. Reading it never waits for the protocol. [`Members::get`] takes
+/// logarithmic time, and [`Members::len`] constant time. The first iteration after a change copies
+/// the list, and later ones share that copy.
 #[derive(Clone)]
 pub struct Members {
     list: Arc<MemberList>,
@@ -123,8 +123,8 @@ impl Members {
         member.life().instance == self.own
     }
 
-    /// Iterates over the members that may receive work from this node, as defined by [`Member::is_serving`]. The result
-    /// can include this node.
+    /// Iterates over the members that may receive work from this node, as defined by
+    /// [`Member::is_serving`]. The result can include this node.
     pub fn serving(&self) -> impl Iterator<Item = &Member> {
         self.iter().filter(|member| member.is_serving())
     }
@@ -154,16 +154,16 @@ impl Members {
         self.live
     }
 
-    /// A hash of the live members' names, addresses, generation numbers and instance ids. A restart gives a member a
-    /// new generation number and instance id. Nodes with equal hashes see the same live members. A suspicion does not
-    /// change the hash.
+    /// A hash of the live members' names, addresses, generation numbers and instance ids. A restart
+    /// gives a member a new generation number and instance id. Nodes with equal hashes see the same
+    /// live members. A suspicion does not change the hash.
     pub fn view_id(&self) -> u64 {
         self.view_id
     }
 
-    /// Counts the peers that this node has recently heard from, and how many of those peers have the same member list
-    /// as this node. Refreshed twice per protocol period. To compare member lists with every live member, use
-    /// `Node::census`.
+    /// Counts the peers that this node has recently heard from, and how many of those peers have
+    /// the same member list as this node. Refreshed twice per protocol period. To compare member
+    /// lists with every live member, use `Node::census`.
     pub fn agreement(&self) -> Agreement {
         self.agreement
     }

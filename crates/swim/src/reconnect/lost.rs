@@ -7,12 +7,14 @@
 //! | fading | the next few refused losses | each at the guaranteed rate |
 //! | faded | all others | together as often as a few active members |
 //!
-//! No address fades entirely: a firewall may refuse connections too, and a process without seeds may restart there.
+//! No address fades entirely: a firewall may refuse connections too, and a process without seeds
+//! may restart there.
 //!
-//! A node keeps the addresses of 1,024 lost members for 24 hours, whatever `--missing-ttl` is. The times that
-//! `docs/detection.md` guarantees hold for the latest 100 silent addresses, and for the latest four at which the process
-//! is known to be gone. They also hold for each missing member in its first ten minutes, while there are fewer than 100
-//! addresses in all. All other addresses share about five pings a minute.
+//! A node keeps the addresses of 1,024 lost members for 24 hours, whatever `--missing-ttl` is. The
+//! times that `docs/detection.md` guarantees hold for the latest 100 silent addresses, and for the
+//! latest four at which the process is known to be gone. They also hold for each missing member in
+//! its first ten minutes, while there are fewer than 100 addresses in all. All other addresses
+//! share about five pings a minute.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -83,7 +85,8 @@ impl LostTurns {
             recent.retain(|member| !lost.contains(member));
             lost.extend(recent);
         }
-        // A single address gets all turns of its group, so that a restart without seeds is found soon.
+        // A single address gets all turns of its group, so that a restart without seeds is found
+        // soon.
         let due = self.fading_pings.due(cx, if fading.is_empty() { 0 } else { FEW }, PING_ROUNDS);
         lost.extend(take(cx, fading, &mut self.fading_pings.cursor, due));
         lost.extend(any_if_due(cx, &mut self.faded_pings, *faded, PING_ROUNDS));
@@ -106,7 +109,8 @@ impl LostTurns {
         lost.into_iter().map(|(_, address)| address).collect()
     }
 
-    /// Where members crash, a silent loss is often a crash too. An early stream finds that out, and saves minutes of pings.
+    /// Where members crash, a silent loss is often a crash too. An early stream finds that out, and
+    /// saves minutes of pings.
     fn next_unchecked(&mut self, cx: &Context<'_>) -> Option<Lost> {
         let latest = cx.table.silent_losses().take(FEW).map(|(id, at)| (at, id));
         let (at, id) = latest.filter(|loss| Some(*loss) > self.checked).min()?;

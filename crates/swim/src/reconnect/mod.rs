@@ -1,11 +1,13 @@
-//! Contacts failed members at their last addresses, and seeds that are no members. This never ends, so that
-//! separate parts of a cluster find each other however long they were apart.
+//! Contacts failed members at their last addresses, and seeds that are no members. This never ends,
+//! so that separate parts of a cluster find each other however long they were apart.
 //!
-//! The candidates take turns. With up to about 100 of each kind, each is pinged within 45 s and tried over a stream
-//! within four minutes, at default settings. Addresses whose processes are gone [fade](lost). Configured seeds never do.
+//! The candidates take turns. With up to about 100 of each kind, each is pinged within 45 s and
+//! tried over a stream within four minutes, at default settings. Addresses whose processes are gone
+//! [fade](lost). Configured seeds never do.
 //!
-//! A seed that is no member's address may be a load balancer, behind which several clusters have formed. One answer
-//! from it says nothing about the next, and datagrams keep their path through it. So it stays a candidate for streams.
+//! A seed that is no member's address may be a load balancer, behind which several clusters have
+//! formed. One answer from it says nothing about the next, and datagrams keep their path through
+//! it. So it stays a candidate for streams.
 
 mod lost;
 mod turns;
@@ -88,8 +90,9 @@ impl Reconnect {
         self.seeds.iter().any(|seed| !seed.is_remembered && is_missing(cx, seed))
     }
 
-    /// No member of this cluster listens at an address. If that is news about a lost member, others have probably crashed
-    /// too, and the next silent address is tried at once. This happens only once for each loss.
+    /// No member of this cluster listens at an address. If that is news about a lost member, others
+    /// have probably crashed too, and the next silent address is tried at once. This happens only
+    /// once for each loss.
     pub(crate) fn refused(&mut self, cx: &mut Context<'_>, address: SocketAddr, is_news: bool) {
         self.seeds.iter_mut().for_each(|seed| seed.has_refused |= seed.address == address);
         if is_news
@@ -101,8 +104,8 @@ impl Reconnect {
         }
     }
 
-    /// A process was heard from an address, which may be that of a seed. Another process with this node's
-    /// name does not count: it is no member.
+    /// A process was heard from an address, which may be that of a seed. Another process with this
+    /// node's name does not count: it is no member.
     pub(crate) fn heard(&mut self, address: SocketAddr, sender: Target, own: Target) {
         if sender.id != own.id || sender == own {
             self.seed_answered(address, sender.id);
@@ -116,7 +119,8 @@ impl Reconnect {
         }
     }
 
-    /// The seed whose ping this message answers. A host with several addresses may answer from any of them.
+    /// The seed whose ping this message answers. A host with several addresses may answer from any
+    /// of them.
     pub(crate) fn acked_seed(&self, body: &Body) -> Option<SocketAddr> {
         let Body::Ack { nonce, .. } = body else { return None };
         self.seeds.iter().find(|seed| seed.nonce == Some(*nonce)).map(|seed| seed.address)
@@ -139,7 +143,8 @@ impl Reconnect {
         self.seeds.iter().filter_map(|seed| Some((seed.address, seed.member?)))
     }
 
-    /// Contacts the candidates whose turn it is. Returns the seed through which to join, if this node has no peers.
+    /// Contacts the candidates whose turn it is. Returns the seed through which to join, if this
+    /// node has no peers.
     pub(crate) fn round(&mut self, cx: &mut Context<'_>) -> Option<SocketAddr> {
         let seed = if cx.leaving { None } else { self.contact(cx) };
         let delay = cx.jittered(self.reconnect_delay(cx));
@@ -200,8 +205,8 @@ impl Reconnect {
         faded: &[SocketAddr],
         uptime: Duration,
     ) -> Vec<SocketAddr> {
-        // Separate clusters mostly form when nodes start together. So a young node tries each seed within half of its
-        // uptime.
+        // Separate clusters mostly form when nodes start together. So a young node tries each seed
+        // within half of its uptime.
         let rounds = (uptime.div_duration_f64(cx.config.reconnect_interval) / 2.0) as usize;
         let mut seeds = self.indirect_seeds(cx);
         seeds.retain(|seed| !faded.contains(seed));
@@ -210,8 +215,8 @@ impl Reconnect {
         due.map(|_| in_turn(&seeds, &mut self.seed_streams.cursor)).chain(faded).collect()
     }
 
-    /// The seeds that are not the address of a live member. `localhost` with the port of a member is
-    /// taken for another address of that member.
+    /// The seeds that are not the address of a live member. `localhost` with the port of a member
+    /// is taken for another address of that member.
     fn indirect_seeds(&self, cx: &Context<'_>) -> Vec<SocketAddr> {
         if self.seeds.is_empty() {
             return Vec::new();

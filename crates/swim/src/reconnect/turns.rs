@@ -21,7 +21,8 @@ pub(super) fn pings(candidates: usize) -> usize {
 /// Gives candidates their turns, at a rate that may be less than one per round.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Turns {
-    /// The share of a turn that is left over from earlier rounds. It starts at random, so that nodes differ.
+    /// The share of a turn that is left over from earlier rounds. It starts at random, so that
+    /// nodes differ.
     credit: Option<f64>,
     /// The number of the next seed, or the id from which the next lost member is searched.
     pub(super) cursor: u64,

@@ -1,6 +1,7 @@
 //! Congestion control: small budgets for what this node sends into a full queue.
 //!
-//! A full queue loses pings, and the questions, verdicts and refutations that follow would keep it full forever.
+//! A full queue loses pings, and the questions, verdicts and refutations that follow would keep it
+//! full forever.
 //!
 //! ```text
 //!   peers with slow acks lose half of their pings ──> congestion, for 40 periods
@@ -9,18 +10,18 @@
 //!     streams, unless the peer promptly answered its last ping or its last stream
 //!     gossip to peers without a recent ping, if several other peers are slow
 //! ```
-//! Neither delay nor loss is enough alone. Stalls and distance delay acks but lose none, while crashes, partitions,
-//! filters and random loss delay none. Together such faults can imitate a queue, and other programs can keep a queue
-//! full. So the budgets always refill, and allow a burst that is enough to detect and report a failure.
-//! A long, lossy route delivers far more acks than a full queue. So acks pay for the rechecks that decide whether a
-//! silent peer is unreachable.
+//! Neither delay nor loss is enough alone. Stalls and distance delay acks but lose none, while
+//! crashes, partitions, filters and random loss delay none. Together such faults can imitate a
+//! queue, and other programs can keep a queue full. So the budgets always refill, and allow a burst
+//! that is enough to detect and report a failure. A long, lossy route delivers far more acks than a
+//! full queue. So acks pay for the rechecks that decide whether a silent peer is unreachable.
 //!
-//! The budgets allow a burst of 13 kB, and then 210 bytes per period. Acks, join requests, leaves, quorum leases and
-//! calls are not limited. Key-value traffic is limited only in tunnels. A route that becomes much longer during heavy
-//! loss or a partition can start the limit too.
+//! The budgets allow a burst of 13 kB, and then 210 bytes per period. Acks, join requests, leaves,
+//! quorum leases and calls are not limited. Key-value traffic is limited only in tunnels. A route
+//! that becomes much longer during heavy loss or a partition can start the limit too.
 //!
-//! A host that dies during congestion is detected by its own site as usual. A killed process or an expired session may
-//! take as long as a dead host to be known everywhere.
+//! A host that dies during congestion is detected by its own site as usual. A killed process or an
+//! expired session may take as long as a dead host to be known everywhere.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -46,17 +47,19 @@ const REORDER_PERIODS: u32 = 3;
 /// Fewer lost pings may be chance.
 const LOST_MIN: usize = 3;
 
-/// This many slow peers share a link, so other peers are probably behind it too. In a large cluster, most gossip goes
-/// to peers that this node never pings.
+/// This many slow peers share a link, so other peers are probably behind it too. In a large
+/// cluster, most gossip goes to peers that this node never pings.
 const SHARED_PEERS_MIN: usize = 4;
 
-/// Periods for which the budgets apply after a full queue was seen. Repairs of the tables could fill the queue again.
+/// Periods for which the budgets apply after a full queue was seen. Repairs of the tables could
+/// fill the queue again.
 const HOLD_PERIODS: u32 = 40;
 
 /// Periods after which an unanswered ping is repeated even if the budget is empty.
 const RETRY_PERIODS: u32 = 5;
 
-/// The approximate cost of a datagram's headers and encryption, of a ping with its ack, and of a short stream.
+/// The approximate cost of a datagram's headers and encryption, of a ping with its ack, and of a
+/// short stream.
 const HEADER_BYTES: u32 = 70;
 const PING_BYTES: u32 = 250;
 const STREAM_BYTES: u32 = 1_000;
@@ -67,8 +70,8 @@ const STREAM_ROUND_TRIPS: u32 = 2;
 /// The periods of refill that may be spent ahead.
 const CREDIT_PERIODS: u32 = 60;
 
-/// Each ack raises the base round trip by the difference divided by this, because routes change. With a faster rise,
-/// a queue's delay would be learned as distance before the queue has drained.
+/// Each ack raises the base round trip by the difference divided by this, because routes change.
+/// With a faster rise, a queue's delay would be learned as distance before the queue has drained.
 const BASE_RISE_FRACTION: u32 = 128;
 
 /// The most deciding rechecks that acks can pay for in advance.
@@ -98,7 +101,8 @@ impl Traffic {
     /// `None` for datagrams that are never withheld.
     fn of(body: &Body) -> Option<Traffic> {
         match body {
-            // The application decides how much it writes, and its keys must not use up the detector's budget.
+            // The application decides how much it writes, and its keys must not use up the
+            // detector's budget.
             Body::Store(_) => None,
             // Without these datagrams, running members would look dead.
             Body::Ping { .. }
@@ -125,13 +129,14 @@ struct Path {
     /// Whether the latest ack was slow.
     is_slow: bool,
     last_stream: Time,
-    /// After a prompt answer of any kind, streams are not limited until the answer on a stream is overdue.
+    /// After a prompt answer of any kind, streams are not limited until the answer on a stream is
+    /// overdue.
     streams_free_until: Time,
 }
 
 impl Path {
-    /// The longest time that this many round trips take without a queue. The limit of one period for each serves
-    /// paths that were never seen without a queue.
+    /// The longest time that this many round trips take without a queue. The limit of one period
+    /// for each serves paths that were never seen without a queue.
     fn prompt_within(&self, round_trips: u32, period: Duration) -> Duration {
         let base = self.base.unwrap_or_default() * round_trips;
         (base * 2 + period * 3 / 10).min(period * round_trips)
@@ -150,7 +155,8 @@ struct SentPing {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Congestion {
     paths: BTreeMap<MemberId, Path>,
-    /// The pings since each peer's latest prompt ack, oldest first. The detector gives pings up too early for this use.
+    /// The pings since each peer's latest prompt ack, oldest first. The detector gives pings up too
+    /// early for this use.
     history: VecDeque<SentPing>,
     /// When to examine the history, after a slow ack.
     examine_at: Option<Time>,
@@ -182,7 +188,8 @@ impl Congestion {
 
     /// Starts or prolongs the limit if the history shows a full queue.
     ///
-    /// As in TCP, a ping is lost only once a later ping is answered. So the silence of a stalled peer does not count.
+    /// As in TCP, a ping is lost only once a later ping is answered. So the silence of a stalled
+    /// peer does not count.
     fn examine(&mut self, now: Time, period: Duration) {
         let mut slow_peers = BTreeSet::new();
         let mut slow = 0;
@@ -209,7 +216,8 @@ impl Congestion {
 }
 
 impl Context<'_> {
-    /// When this ping was sent. `None` if it is very old, or if the peer has promptly answered it or a later one.
+    /// When this ping was sent. `None` if it is very old, or if the peer has promptly answered it
+    /// or a later one.
     pub(crate) fn ping_sent_at(&self, peer: MemberId, nonce: u32) -> Option<Time> {
         let mut history = self.congestion.history.iter();
         history.rfind(|ping| (ping.peer, ping.nonce) == (peer, nonce)).map(|ping| ping.at)
@@ -238,13 +246,15 @@ impl Context<'_> {
             examine_at.get_or_insert(self.now + period / 4);
         } else {
             history.retain(|ping| ping.peer != peer || ping.at > sent);
-            // If UDP is blocked next, the first stream must not wait for a budget that slow peers have used up.
+            // If UDP is blocked next, the first stream must not wait for a budget that slow peers
+            // have used up.
             path.streams_free_until = Time::MAX;
         }
     }
 
-    /// The peer has answered a probe or a tunnel. A queue delays streams too, so after a prompt answer the lost
-    /// datagrams have another cause, such as a filter, and the peer needs more streams than the budget allows.
+    /// The peer has answered a probe or a tunnel. A queue delays streams too, so after a prompt
+    /// answer the lost datagrams have another cause, such as a filter, and the peer needs more
+    /// streams than the budget allows.
     pub(crate) fn measure_stream(&mut self, peer: MemberId) {
         let Some(path) = self.congestion.paths.get_mut(&peer) else { return };
         path.awaited_since = None;
@@ -275,7 +285,8 @@ impl Context<'_> {
         is_paid
     }
 
-    /// Whether a ping may be sent. Only the detector's pings are limited, so that quorum leases do not suffer.
+    /// Whether a ping may be sent. Only the detector's pings are limited, so that quorum leases do
+    /// not suffer.
     pub(super) fn admit_ping(&mut self, ping: &Ping) -> bool {
         let Some(path) = self.congestion.paths.get(&ping.id) else { return true };
         let is_probe = match ping.purpose {
@@ -317,7 +328,8 @@ impl Context<'_> {
         }
     }
 
-    /// Pays for a datagram of a table round, which bypasses the outbox. False if the datagram must not be sent.
+    /// Pays for a datagram of a table round, which bypasses the outbox. False if the datagram must
+    /// not be sent.
     pub(crate) fn pay_for_table(&mut self, peer: MemberId, bytes: usize) -> bool {
         self.pay(peer, Traffic::Spread, bytes as u32 + HEADER_BYTES)
     }

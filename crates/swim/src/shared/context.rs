@@ -58,20 +58,22 @@ impl Context<'_> {
         Ring::new(self.table, OBSERVERS)
     }
 
-    /// Whether the detector is `observers` and suspects this member, which has then been silent for seconds.
+    /// Whether the detector is `observers` and suspects this member, which has then been silent for
+    /// seconds.
     pub(crate) fn is_probably_dead(&self, id: MemberId) -> bool {
         let is_suspect = |record: Record<'_>| record.claim.status() == Status::Suspect;
         self.has_observers() && self.table.get(id).is_some_and(is_suspect)
     }
 
-    /// Whether a record is still passed on: a tombstone only in the first half of its lifetime. A receiver keeps every
-    /// tombstone for at least half a lifetime, so sending an older one would prolong it.
+    /// Whether a record is still passed on: a tombstone only in the first half of its lifetime. A
+    /// receiver keeps every tombstone for at least half a lifetime, so sending an older one would
+    /// prolong it.
     pub(crate) fn is_gossiped(&self, record: &Record<'_>) -> bool {
         record.is_live() || self.now.since(record.since) < self.config.limits.tombstone_ttl / 2
     }
 
-    /// How many of `max` streams may be open for another one to `peer`. Streams to dead hosts hang for seconds, so some
-    /// room is kept for members that were heard lately.
+    /// How many of `max` streams may be open for another one to `peer`. Streams to dead hosts hang
+    /// for seconds, so some room is kept for members that were heard lately.
     pub(crate) fn stream_limit(&self, peer: MemberId, max: usize) -> usize {
         let heard = self.heartbeats.get(peer).map(|heartbeat| heartbeat.at);
         if heard > Some(self.now - self.config.detection_time) { max } else { max - max / 4 }
@@ -82,7 +84,8 @@ impl Context<'_> {
         interval.mul_f64(0.75 + 0.5 * self.rng.random::<f64>())
     }
 
-    /// Sets a periodic timer. With `observers` it may be off by an eighth of the interval, to share a wake-up.
+    /// Sets a periodic timer. With `observers` it may be off by an eighth of the interval, to share
+    /// a wake-up.
     pub(crate) fn repeat_after(&mut self, timer: Timer, interval: Duration) {
         match self.has_observers() {
             true => self.timers.set_around(timer, self.now + interval, interval / 8),
@@ -101,7 +104,8 @@ impl Context<'_> {
         self.send(Outgoing::new(to, Some(peer), GOSSIP).with_news(news));
     }
 
-    /// Pings a member. False if the table does not have it, too many pings are pending, or its path is congested.
+    /// Pings a member. False if the table does not have it, too many pings are pending, or its path
+    /// is congested.
     pub(crate) fn ping(
         &mut self,
         id: MemberId,
@@ -128,8 +132,8 @@ impl Context<'_> {
         Some(Ping { id, life, address, sent, timeout, patience, purpose, by_stream })
     }
 
-    /// Registers a ping and sends it, with the latest claims about the members in `news`. Returns its
-    /// nonce.
+    /// Registers a ping and sends it, with the latest claims about the members in `news`. Returns
+    /// its nonce.
     pub(crate) fn send_ping(&mut self, ping: Ping, news: Vec<MemberId>) -> Option<u32> {
         // A withheld ping is not registered, because its timeout would count against the member.
         if !self.admit_ping(&ping) {
@@ -154,14 +158,14 @@ impl Context<'_> {
         self.pings.insert(nonce, ping).then_some(nonce)
     }
 
-    /// Whether a ping of `target` is for this process. One that lost its name denies it, so that two which
-    /// both stand aside do not wait for each other.
+    /// Whether a ping of `target` is for this process. One that lost its name denies it, so that
+    /// two which both stand aside do not wait for each other.
     pub(crate) fn is_member_process(&self, target: Process) -> bool {
         target == self.own.process && own_record(self.table).is_some()
     }
 
-    /// The live process that has the name of the one that introduces itself. `None` if the latter knows of
-    /// it, or runs at its address, where the other cannot run any more.
+    /// The live process that has the name of the one that introduces itself. `None` if the latter
+    /// knows of it, or runs at its address, where the other cannot run any more.
     pub(crate) fn owner_of_name(&self, introduced: &Update) -> Option<Record<'_>> {
         let claim = introduced.claim;
         let owner =
@@ -172,8 +176,9 @@ impl Context<'_> {
         (!knows && address != owner.attributes.address).then_some(owner)
     }
 
-    /// The live process whose name a leaving process has, if this node has never admitted the leaving one. Such a leave
-    /// comes from a second process that was stopped during its join, and must not remove the owner.
+    /// The live process whose name a leaving process has, if this node has never admitted the
+    /// leaving one. Such a leave comes from a second process that was stopped during its join, and
+    /// must not remove the owner.
     pub(crate) fn owner_despite_leave(&self, update: &Update) -> Option<Record<'_>> {
         let claim = Some(update.claim).filter(|claim| claim.status() == Status::Left)?;
         let owner = self.table.get(claim.id).filter(Record::is_live)?;

@@ -1,4 +1,5 @@
-//! The shared state for the tests of parts: that of member 0 in a cluster whose members are all alive.
+//! The shared state for the tests of parts: that of member 0 in a cluster whose members are all
+//! alive.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -59,7 +60,8 @@ pub(crate) fn claim(place: usize, status: Status) -> Claim {
     Claim { id: id(place), version: Version::new(life(place), 0, status), over: None }
 }
 
-/// A change of a member that this node has not heard lately, in a cluster with the default detection time.
+/// A change of a member that this node has not heard lately, in a cluster with the default
+/// detection time.
 pub(crate) fn change(now: Time, place: usize, kind: ChangeKind, status: Status) -> MemberChange {
     MemberChange {
         now,

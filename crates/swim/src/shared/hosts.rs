@@ -1,4 +1,5 @@
-//! Tells independent peers from an agent's HTTP sessions, which share its process, its clock and its fate.
+//! Tells independent peers from an agent's HTTP sessions, which share its process, its clock and
+//! its fate.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,7 +26,8 @@ pub(crate) fn foreign_agent_of(table: &Table, session: MemberId) -> Option<(Memb
     is_foreign.then(|| (agent.id(), agent.attributes.address))
 }
 
-/// Whether a member is neither this node, nor a session, nor the agent of which this node is a session.
+/// Whether a member is neither this node, nor a session, nor the agent of which this node is a
+/// session.
 pub(crate) fn is_other_host(table: &Table, member: &Attributes) -> bool {
     let own = table.own_attributes();
     member.name != own.name
@@ -38,8 +40,8 @@ pub(crate) fn other_hosts(table: &Table) -> impl Iterator<Item = MemberId> {
     table.live().filter(|record| is_other_host(table, record.attributes)).map(|record| record.id())
 }
 
-/// Whether a member has a vote in a link test of `subject`. Sessions share the links of their agent, so each host votes
-/// once, and not on its own sessions.
+/// Whether a member has a vote in a link test of `subject`. Sessions share the links of their
+/// agent, so each host votes once, and not on its own sessions.
 pub(crate) fn has_vote(table: &Table, id: MemberId, subject: MemberId) -> bool {
     id != subject
         && Some(id) != agent_of_session(table, subject)

@@ -17,12 +17,14 @@ pub(crate) const LOST_MAX: usize = 16_384;
 /// shows that a partition heals. Each heal is reported once. A change costs O(log n).
 #[derive(Clone, Debug)]
 pub(crate) struct LostMembers {
-    /// By the time of the loss. Once its record is gone, each member is kept here as it was last shown.
+    /// By the time of the loss. Once its record is gone, each member is kept here as it was last
+    /// shown.
     lost: DelayMap<MemberId, Option<Arc<Member>>>,
     /// Number of members that returned since the last reported heal.
     returned: usize,
     last_return: Time,
-    /// The members whose entries changed. `None` until the first call of [`LostMembers::take_changed`].
+    /// The members whose entries changed. `None` until the first call of
+    /// [`LostMembers::take_changed`].
     changed: Option<Vec<MemberId>>,
 }
 
@@ -104,7 +106,8 @@ impl LostMembers {
         self.lost.get(id)?.clone()
     }
 
-    /// Adds a member whose failure a peer or a state file has reported, unless that life is lost already.
+    /// Adds a member whose failure a peer or a state file has reported, unless that life is lost
+    /// already.
     pub(crate) fn inherit(&mut self, member: Member) {
         let (id, since) = (member.id(), member.since());
         if !self.lost.contains(id) || self.kept(id).is_some_and(|kept| kept.life() < member.life())

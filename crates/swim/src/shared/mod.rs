@@ -1,4 +1,5 @@
-//! The state that all parts share. The engine owns it, and lends it to one part at a time as a [`Context`].
+//! The state that all parts share. The engine owns it, and lends it to one part at a time as a
+//! [`Context`].
 
 mod congestion;
 pub(crate) mod context;

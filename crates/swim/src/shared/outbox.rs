@@ -42,7 +42,8 @@ pub(crate) struct Outgoing {
     pub(crate) padded_bytes: Option<usize>,
     /// Whether gossip may fill the rest of the datagram.
     pub(crate) may_gossip: bool,
-    /// The recipient is probably dead, so no copies of other claims than urgent ones are spent on it.
+    /// The recipient is probably dead, so no copies of other claims than urgent ones are spent on
+    /// it.
     pub(crate) is_urgent_only: bool,
     pub(crate) tunnel: Tunnel,
 }
@@ -71,7 +72,8 @@ impl Outgoing {
         Outgoing { symbols: count, ..Outgoing::new(to, Some(peer), Body::Sketch(part)) }
     }
 
-    /// Adds no gossip if the condition holds, for example if the recipient has the same table as this node.
+    /// Adds no gossip if the condition holds, for example if the recipient has the same table as
+    /// this node.
     pub(crate) fn without_gossip_if(self, condition: bool) -> Outgoing {
         Outgoing { may_gossip: !condition, ..self }
     }

@@ -71,7 +71,8 @@ pub(crate) enum Observation {
 pub(crate) enum LinkPing {
     /// The member has long been silent, or others report that. Silence opens no investigation.
     Recheck,
-    /// A recheck during congestion that decides whether the member becomes unreachable. It is never withheld.
+    /// A recheck during congestion that decides whether the member becomes unreachable. It is never
+    /// withheld.
     DecidingRecheck,
     /// One ping of a measurement.
     Measurement,
@@ -170,8 +171,8 @@ impl PendingPings {
     }
 
     /// Takes out the ping that an ack answers. The nonce shows that another process than the target
-    /// got the ping, whatever its source address. If relays may know the nonce too, that process must
-    /// answer from the address that was pinged.
+    /// got the ping, whatever its source address. If relays may know the nonce too, that process
+    /// must answer from the address that was pinged.
     pub(crate) fn answered(&mut self, ack: &Ack) -> Option<Ping> {
         let ping = self.pending[self.place(ack.nonce)?].ping;
         let valid = match (ack.not_me, ack.via) {
@@ -185,8 +186,8 @@ impl PendingPings {
         if valid { self.take(ack.nonce) } else { None }
     }
 
-    /// The stream of a ping is open and the ping goes now: its answer proves that the target was alive
-    /// at this time, not when the stream was wanted.
+    /// The stream of a ping is open and the ping goes now: its answer proves that the target was
+    /// alive at this time, not when the stream was wanted.
     pub(crate) fn sent_on_stream(&mut self, nonce: u32, now: Time) {
         let Some(place) = self.place(nonce) else { return };
         // The probe of `swim` goes both ways, and is timed from its datagram.
@@ -227,7 +228,8 @@ impl PendingPings {
         None
     }
 
-    /// When an expired ping was sent. Its ack is of no use to the detector, but shows that this node can send.
+    /// When an expired ping was sent. Its ack is of no use to the detector, but shows that this
+    /// node can send.
     pub(crate) fn expired_sent_at(&self, nonce: u32) -> Option<Time> {
         self.expired.iter().find(|(expired, _)| *expired == nonce).map(|(_, sent)| *sent)
     }
@@ -254,7 +256,8 @@ impl PendingPings {
         *self = PendingPings::default();
     }
 
-    /// The pending pings of the detector `observers` are not reported as late. Their acks still count.
+    /// The pending pings of the detector `observers` are not reported as late. Their acks still
+    /// count.
     pub(crate) fn excuse_observations(&mut self, now: Time) {
         let observation = |(_, pending): (&u32, &Pending)| {
             matches!(pending.ping.purpose, Purpose::Observation(_)) && !pending.late

@@ -16,9 +16,9 @@ use crate::shared::outbox::Outgoing;
 use crate::shared::pings::{Ack, Purpose, RelayFor};
 
 impl Context<'_> {
-    /// Pings `target` for another member. Both must be members, and the ping goes where the table has
-    /// the target, so that nobody can aim this node's pings. A process may ask for a ping to itself, even
-    /// if it has failed, to learn whether its address is right.
+    /// Pings `target` for another member. Both must be members, and the ping goes where the table
+    /// has the target, so that nobody can aim this node's pings. A process may ask for a ping to
+    /// itself, even if it has failed, to learn whether its address is right.
     pub(crate) fn relay_ping(&mut self, sender: RelayFor, target: Target, want_nack: bool) {
         let itself = sender.id == target.id;
         if !itself && !self.table.is_peer(sender.id) {
@@ -54,8 +54,8 @@ impl Context<'_> {
     }
 }
 
-/// 80 % of the probe timeout, or of the rest of the sender's period if that is shorter: the nack must
-/// arrive before the sender judges its probe.
+/// 80 % of the probe timeout, or of the rest of the sender's period if that is shorter: the nack
+/// must arrive before the sender judges its probe.
 fn nack_delay(config: &Config) -> Duration {
     let left = config.period.saturating_sub(config.probe_timeout);
     config.probe_timeout.min(left).mul_f64(0.8)

@@ -6,9 +6,10 @@
 //!   that happens three times in a row ───────────> so do datagrams to all peers
 //!   a later ping is acked in a datagram ─────────> datagrams alone again
 //! ```
-//! A source address is not an identity: NAT, proxies and hosts with several addresses all change it. Without a
-//! key, a stranger can forge both a source address and the address in a member's record. Only an ack shows that the
-//! member is at its recorded address, because the ack repeats a random number that was sent there.
+//! A source address is not an identity: NAT, proxies and hosts with several addresses all change
+//! it. Without a key, a stranger can forge both a source address and the address in a member's
+//! record. Only an ack shows that the member is at its recorded address, because the ack repeats a
+//! random number that was sent there.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,19 +20,23 @@ use headcount_state::{MemberId, Time};
 use crate::lifecycle::make_room;
 use crate::shared::context::Context;
 
-/// At most this many peers are remembered, including failed ones. The one that was used longest ago makes room.
+/// At most this many peers are remembered, including failed ones. The one that was used longest ago
+/// makes room.
 const ROUTES_MAX: usize = 128;
 
 /// Datagrams lost in a row before a peer that answers over a stream is taken to need streams.
 const LOST_TO_PEER: u8 = 2;
 
-/// Answers over streams in a row, without an ack in a datagram, before all peers are taken to need streams.
+/// Answers over streams in a row, without an ack in a datagram, before all peers are taken to need
+/// streams.
 const LOST_TO_ALL: u8 = 3;
 
-/// Periods for which a live peer gets streams after it last needed one. An observer pings each subject more often.
+/// Periods for which a live peer gets streams after it last needed one. An observer pings each
+/// subject more often.
 const STREAM_PERIODS: u32 = 30;
 
-/// Periods between the first two streams to an address that is not verified. The wait doubles with each stream.
+/// Periods between the first two streams to an address that is not verified. The wait doubles with
+/// each stream.
 const UNVERIFIED_PERIODS: u32 = 16;
 
 /// That wait doubles at most this many times.
@@ -85,8 +90,9 @@ impl Routes {
         self.routes.get(&peer).filter(|route| route.is_verified).map(|route| route.address)
     }
 
-    /// Whether a stream to this address may be opened now. An address that is not verified gets very few, because a
-    /// stranger may have invented the member to direct streams at a third party.
+    /// Whether a stream to this address may be opened now. An address that is not verified gets
+    /// very few, because a stranger may have invented the member to direct streams at a third
+    /// party.
     pub(crate) fn admit_stream(
         &mut self,
         now: Time,
@@ -127,8 +133,8 @@ impl Routes {
 }
 
 impl Context<'_> {
-    /// The peer's ack to a ping that was sent at this time has arrived in a datagram. If the peer has needed a stream
-    /// since, UDP may have been blocked while the ack was on its way.
+    /// The peer's ack to a ping that was sent at this time has arrived in a datagram. If the peer
+    /// has needed a stream since, UDP may have been blocked while the ack was on its way.
     pub(crate) fn datagram_acked(&mut self, peer: MemberId, sent: Option<Time>) {
         let needed_stream = self.routes.routes.get(&peer).and_then(|route| route.needed_stream);
         // The other detectors do not keep the times of their pings.
@@ -137,8 +143,8 @@ impl Context<'_> {
         }
     }
 
-    /// Whether datagrams to the peer also go over a stream. A failed member keeps its route, so that the two sides of
-    /// a partition can find each other again without UDP.
+    /// Whether datagrams to the peer also go over a stream. A failed member keeps its route, so
+    /// that the two sides of a partition can find each other again without UDP.
     pub(crate) fn needs_stream(&self, peer: MemberId) -> bool {
         let needed = self.routes.routes.get(&peer).and_then(|route| route.needed_stream);
         let is_current =
@@ -153,8 +159,8 @@ impl Context<'_> {
         recorded.is_some() && self.routes.verified_address(peer) == recorded
     }
 
-    /// The address at which a live peer may get records in answer to a datagram from `source`: its recorded one, if
-    /// the datagram came from there or the address is verified.
+    /// The address at which a live peer may get records in answer to a datagram from `source`: its
+    /// recorded one, if the datagram came from there or the address is verified.
     pub(crate) fn address_for_records(
         &self,
         peer: MemberId,

@@ -22,10 +22,11 @@ pub(crate) const PROBES_MAX: usize = 64;
 /// The purpose of a stream, as this node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// This node joins through `seed`, or through a member to which it was redirected. With `skip_gossip`,
-    /// it does not gossip what it receives: the cluster has that already.
+    /// This node joins through `seed`, or through a member to which it was redirected. With
+    /// `skip_gossip`, it does not gossip what it receives: the cluster has that already.
     Join { seed: SocketAddr, redirects: u8, skip_gossip: bool },
-    /// This node exchanges whole tables. Its own had `table_len` records when it asked for the stream.
+    /// This node exchanges whole tables. Its own had `table_len` records when it asked for the
+    /// stream.
     Exchange { peer: MemberId, table_len: usize, purpose: Purpose },
     /// This node sends one ping.
     Probe { nonce: u32, target: Target },

@@ -99,8 +99,8 @@ impl Dissemination {
         self.ranks.len()
     }
 
-    /// Fills one datagram: calls `pack` for each member in order, down to the priority `lowest`, until the datagram is full.
-    /// Members with `copies_max` copies leave the queue.
+    /// Fills one datagram: calls `pack` for each member in order, down to the priority `lowest`,
+    /// until the datagram is full. Members with `copies_max` copies leave the queue.
     pub(crate) fn fill_datagram(
         &mut self,
         copies_max: u32,

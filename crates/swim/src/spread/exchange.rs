@@ -67,8 +67,9 @@ impl Spread {
         cx.repeat_after(Timer::Exchange, wait);
     }
 
-    /// Fetches the table of a peer with another view, if this node is in back-off. It then gets no gossip, and its
-    /// peers rarely start an exchange with it. They answer a failed member only over a stream.
+    /// Fetches the table of a peer with another view, if this node is in back-off. It then gets no
+    /// gossip, and its peers rarely start an exchange with it. They answer a failed member only
+    /// over a stream.
     pub(crate) fn follow_view_in_back_off(
         &mut self,
         cx: &mut Context<'_>,
@@ -84,8 +85,8 @@ impl Spread {
         }
     }
 
-    /// The members about which the sender of a datagram is missing the latest claims, as far as the hashes
-    /// in its heartbeat tell. The engine decides to which address they may go.
+    /// The members about which the sender of a datagram is missing the latest claims, as far as the
+    /// hashes in its heartbeat tell. The engine decides to which address they may go.
     pub(crate) fn missing_at_sender(
         &mut self,
         cx: &mut Context<'_>,
@@ -299,7 +300,8 @@ impl Spread {
         fits
     }
 
-    /// The table fits no datagram: exchanges it over a stream. False if streams to the peer failed lately.
+    /// The table fits no datagram: exchanges it over a stream. False if streams to the peer failed
+    /// lately.
     pub(crate) fn switch_to_stream(
         &mut self,
         cx: &mut Context<'_>,

@@ -5,11 +5,13 @@
 //!   other claims to gossip     every gossip interval, to `fanout` random peers
 //!   all are sent               compare hashes with each of the next three members in id order
 //! ```
-//! Bursts have a budget, so that frequent news travels in batches. Failures have their own budget, so that other news
-//! cannot delay them. With [`GossipMode::Tables`], a table round (`tables.rs`) takes the place of each burst.
+//! Bursts have a budget, so that frequent news travels in batches. Failures have their own budget,
+//! so that other news cannot delay them. With [`GossipMode::Tables`], a table round (`tables.rs`)
+//! takes the place of each burst.
 //!
-//! Each claim has few copies. If many members are suspected, the copies would be lost on them, and gossip would miss
-//! many nodes. So another peer is drawn for each suspect, and the suspect gets only urgent claims and its suspicion.
+//! Each claim has few copies. If many members are suspected, the copies would be lost on them, and
+//! gossip would miss many nodes. So another peer is drawn for each suspect, and the suspect gets
+//! only urgent claims and its suspicion.
 
 use headcount_state::{MemberId, Status, Time};
 use headcount_wire::Body;
@@ -69,13 +71,14 @@ impl Spread {
         self.schedule_gossip(cx);
     }
 
-    /// While muted, only claims about this node itself enter the gossip queue. For a newcomer that receives
-    /// the table of its cluster.
+    /// While muted, only claims about this node itself enter the gossip queue. For a newcomer that
+    /// receives the table of its cluster.
     pub(crate) fn set_muted(&mut self, muted: bool) {
         self.muted = muted;
     }
 
-    /// Another member sent the claim about `id` that this node holds: it spreads without this node's help.
+    /// Another member sent the claim about `id` that this node holds: it spreads without this
+    /// node's help.
     pub(crate) fn copy_received(&mut self, cx: &Context<'_>, id: MemberId) {
         if !self.muted && !cx.config.as_memberlist() {
             self.dissemination.copy_received(id, copies_max(cx));
@@ -94,7 +97,8 @@ impl Spread {
         self.dissemination.len()
     }
 
-    /// Calls `pack` for the members in the gossip queue, the most urgent first, until a datagram is full.
+    /// Calls `pack` for the members in the gossip queue, the most urgent first, until a datagram is
+    /// full.
     pub(crate) fn fill_datagram(
         &mut self,
         cx: &Context<'_>,
@@ -118,8 +122,8 @@ impl Spread {
         }
     }
 
-    /// Sends all copies of the queued claims at once, if the budget allows it. If each node does, all know within a few
-    /// round trips.
+    /// Sends all copies of the queued claims at once, if the budget allows it. If each node does,
+    /// all know within a few round trips.
     fn burst(&mut self, cx: &mut Context<'_>, priority: Priority) {
         let Bursts { failures, news, queued_copies } = &mut self.bursts;
         let (whole_at, per_period, copies) = match priority {
@@ -187,8 +191,8 @@ fn may_gossip(cx: &Context<'_>) -> bool {
     !cx.peers.is_empty() && (cx.table.is_member() || cx.leaving)
 }
 
-/// Gossips to these peers. A suspect for which no substitute is found gets all claims, so that the gossip
-/// queue empties even if all peers are suspected.
+/// Gossips to these peers. A suspect for which no substitute is found gets all claims, so that the
+/// gossip queue empties even if all peers are suspected.
 fn gossip_to(cx: &mut Context<'_>, targets: Vec<MemberId>) {
     let mut substitutes = Vec::new();
     let suspects = targets.iter().filter(|id| cx.is_probably_dead(**id)).count();

@@ -7,7 +7,8 @@ use std::time::Duration;
 use headcount_state::{DelayMap, MemberId, Time};
 
 /// Cooldown of exchanges by datagrams with a peer, in exchange delays: one minute at a period of
-/// 1 s. Meanwhile exchanges with it use a stream, since large datagrams may vanish without an error.
+/// 1 s. Meanwhile exchanges with it use a stream, since large datagrams may vanish without an
+/// error.
 const DATAGRAM_COOLDOWN: u32 = 40;
 
 /// Cooldown of news in answer to a peer's gossip, as a fraction of the exchange delay: one in this
@@ -52,7 +53,8 @@ pub(crate) struct ExchangeLimiter {
     table_answers: Cooldowns,
     /// Peers that got news in answer to their gossip.
     news_answers: Cooldowns,
-    /// Senders whose outdated claims were answered, each until its budget for such answers is whole again.
+    /// Senders whose outdated claims were answered, each until its budget for such answers is whole
+    /// again.
     corrections: Cooldowns,
     /// Senders that are dead in this table, and got the claim that says so.
     death_claims: Cooldowns,
@@ -161,8 +163,9 @@ impl ExchangeLimiter {
         self.news_answers.start(now, peer, self.exchange_delay / NEWS_COOLDOWN_FRACTION)
     }
 
-    /// Whether to answer outdated claims of `sender`. The answer may be outdated when it arrives, and get an answer too.
-    /// The rate is that of [`Self::may_answer_with_news`], but a burst may use up the answers of an exchange delay.
+    /// Whether to answer outdated claims of `sender`. The answer may be outdated when it arrives,
+    /// and get an answer too. The rate is that of [`Self::may_answer_with_news`], but a burst may
+    /// use up the answers of an exchange delay.
     pub(crate) fn may_correct(&mut self, now: Time, sender: MemberId) -> bool {
         let whole_at = self.corrections.get(sender).map_or(now, |at| at.max(now));
         let spent_until = whole_at + self.exchange_delay / NEWS_COOLDOWN_FRACTION;
@@ -196,8 +199,8 @@ impl ExchangeLimiter {
     /// together. It depends on the id of this node, so that nodes that started together do not send
     /// at the same time.
     ///
-    /// The cooldown doubles while the tombstones keep their `hash`. A member that joined after a death never gets that
-    /// tombstone, so a lasting difference usually cannot be repaired.
+    /// The cooldown doubles while the tombstones keep their `hash`. A member that joined after a
+    /// death never gets that tombstone, so a lasting difference usually cannot be repaired.
     pub(crate) fn may_send_tombstones(&mut self, now: Time, own: MemberId, hash: u64) -> bool {
         let delays = TOMBSTONE_COOLDOWN + own.as_u64() as u32 % TOMBSTONE_COOLDOWN_SPREAD;
         let cooldown = self.exchange_delay * delays;

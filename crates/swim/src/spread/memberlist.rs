@@ -1,4 +1,5 @@
-//! Gossip as in memberlist, on which the figures of the Lifeguard paper rest. Feature `calibration`.
+//! Gossip as in memberlist, on which the figures of the Lifeguard paper rest. Feature
+//! `calibration`.
 //!
 //! Two rules stay ours: a failure that contradicts a newer contact is verified, and a refuted
 //! failure takes a new generation.
@@ -33,8 +34,8 @@ impl Spread {
         cx.timers.set(Timer::Gossip, Some(tick));
     }
 
-    /// A gossip round as in memberlist: members that failed lately take the places of live ones, each
-    /// as likely as any other.
+    /// A gossip round as in memberlist: members that failed lately take the places of live ones,
+    /// each as likely as any other.
     pub(super) fn gossip_as_memberlist(&mut self, cx: &mut Context<'_>) {
         let silent = !cx.table.is_member() && !cx.leaving;
         if cx.peers.is_empty() || silent || self.dissemination.is_empty() {

@@ -47,8 +47,8 @@ pub(crate) struct Spread {
     dissemination: Dissemination,
     limiter: ExchangeLimiter,
     catch_up: CatchUp,
-    /// Limits the records sent in answer to sketches. If they shared a budget with whole tables, one or
-    /// two new members would stop these answers for several periods.
+    /// Limits the records sent in answer to sketches. If they shared a budget with whole tables,
+    /// one or two new members would stop these answers for several periods.
     sketch_budget: TransferBudget,
     reconciliation: Reconciliation,
     /// Remaining gossip rounds that only compare hashes.

@@ -4,7 +4,8 @@
 //!   every half hour, and after a larger datagram   a ping that is padded to that size ── an ack ──> all is well
 //!   no ack                                         again at the next exchanges ── 5 lost, while others pass ──> reported
 //! ```
-//! A network with a smaller MTU may drop large datagrams silently. Streams then carry the tables, more slowly.
+//! A network with a smaller MTU may drop large datagrams silently. Streams then carry the tables,
+//! more slowly.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::shared::transfer_budget::RECORD_BYTES;
 
 const INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-/// A table of this size is tested before it is sent, so that a small MTU is known before it delays a repair.
+/// A table of this size is tested before it is sent, so that a small MTU is known before it delays
+/// a repair.
 const LARGE_TABLE_BYTES: usize = 1_024;
 
 /// The network drops large datagrams if this many large pings in a row get lost.
@@ -62,7 +64,8 @@ impl SizeCheck {
         *self = SizeCheck { acked_bytes: bytes, due: now + INTERVAL, lost: 0, ..*self };
     }
 
-    /// A large ping was lost, while small ones pass. True once, when that has happened often enough.
+    /// A large ping was lost, while small ones pass. True once, when that has happened often
+    /// enough.
     pub(crate) fn ping_lost(&mut self) -> bool {
         self.lost = self.lost.saturating_add(1);
         self.lost == LOST_MAX

@@ -1,4 +1,5 @@
-//! Table rounds: gossip of whole member tables, for [`GossipMode::Tables`](crate::GossipMode::Tables).
+//! Table rounds: gossip of whole member tables, for
+//! [`GossipMode::Tables`](crate::GossipMode::Tables).
 //!
 //! ```text
 //!   once per period, and at once after a change
@@ -6,15 +7,17 @@
 //!     2. send the table     the same datagrams to each peer, whether or not its table differs
 //!     3. merge by version   each peer keeps the newer version of every record
 //! ```
-//! This is push anti-entropy (Demers and others, 1987). Every node that has a version passes it on in every round, so
-//! all N nodes have it after O(log N) rounds, with high probability.
+//! This is push anti-entropy (Demers and others, 1987). Every node that has a version passes it on
+//! in every round, so all N nodes have it after O(log N) rounds, with high probability.
 //!
-//! Step 3 is [`Table::merge`](headcount_state::Table::merge), which handles every received record in either mode. It
-//! takes the maximum of two versions, so datagrams may arrive twice or in any order. The next round makes up for a
-//! lost datagram, so nothing is acknowledged, and a node keeps no state about its peers.
+//! Step 3 is [`Table::merge`](headcount_state::Table::merge), which handles every received record
+//! in either mode. It takes the maximum of two versions, so datagrams may arrive twice or in any
+//! order. The next round makes up for a lost datagram, so nothing is acknowledged, and a node keeps
+//! no state about its peers.
 //!
-//! A tombstone takes part only while it is news, so the cost of a round follows the number of live members. A peer that
-//! has missed a tombstone still sends the live record, and gets the tombstone as the answer.
+//! A tombstone takes part only while it is news, so the cost of a round follows the number of live
+//! members. A peer that has missed a tombstone still sends the live record, and gets the tombstone
+//! as the answer.
 
 use std::collections::VecDeque;
 use std::iter::Peekable;
@@ -29,14 +32,17 @@ use crate::shared::context::Context;
 use crate::timers::Timer;
 use crate::transport::Transmit;
 
-/// A round sends each peer at most this many datagrams, so that the rounds of several nodes fit into the peer's receive
-/// buffer together. At the default size they hold about 400 records without tags.
+/// A round sends each peer at most this many datagrams, so that the rounds of several nodes fit
+/// into the peer's receive buffer together. At the default size they hold about 400 records without
+/// tags.
 const DATAGRAMS_MAX: usize = 16;
 
-/// Each datagram is merged on its own. It asks for no table in return, because the peer has its own rounds.
+/// Each datagram is merged on its own. It asks for no table in return, because the peer has its own
+/// rounds.
 const TABLE_PART: Body = Body::Gossip { table: Some(TablePart { complete: false, reply: false }) };
 
-/// Finds the proof of a crash. With the proof, a peer accepts the failure without probing the member first.
+/// Finds the proof of a crash. With the proof, a peer accepts the failure without probing the
+/// member first.
 type ProofOf<'a> = &'a dyn Fn(&Claim) -> Option<Will>;
 
 /// The table rounds of one node.
@@ -49,12 +55,14 @@ pub(crate) struct TableRounds {
     period_starts: VecDeque<u64>,
     /// Changes up to this number have had time to reach all members.
     last_spread_change: u64,
-    /// The rest of the current round. These datagrams bypass the outbox, so they never enter a tunnel.
+    /// The rest of the current round. These datagrams bypass the outbox, so they never enter a
+    /// tunnel.
     unsent: VecDeque<Transmit>,
 }
 
 impl TableRounds {
-    /// Requests the round of this period. A node that is no member gets no gossip, so its table is not worth sending.
+    /// Requests the round of this period. A node that is no member gets no gossip, so its table is
+    /// not worth sending.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_>) {
         self.is_requested |= cx.table.is_member();
         cx.timers.set(Timer::TableRound, Some(cx.now + cx.config.period));
@@ -66,8 +74,8 @@ impl TableRounds {
         }
     }
 
-    /// Requests a round for a change. The round runs when the driver polls for datagrams, so all changes from one
-    /// input share it.
+    /// Requests a round for a change. The round runs when the driver polls for datagrams, so all
+    /// changes from one input share it.
     pub(super) fn request(&mut self) {
         self.is_requested = true;
     }
@@ -98,8 +106,9 @@ impl TableRounds {
         cx.stats.table_rounds += 1;
     }
 
-    /// The next datagram of the current round, with the sequence number `seq`. Encryption derives its nonce from that
-    /// number, so the numbers must rise in the order in which the datagrams are sent.
+    /// The next datagram of the current round, with the sequence number `seq`. Encryption derives
+    /// its nonce from that number, so the numbers must rise in the order in which the datagrams are
+    /// sent.
     pub(crate) fn pop(&mut self, cx: &Context<'_>, seq: u32) -> Option<Transmit> {
         let Transmit { to, bytes } = self.unsent.pop_front()?;
         let (mut compact, mut numbered) = (Vec::new(), Vec::new());
@@ -109,9 +118,9 @@ impl TableRounds {
         Some(Transmit { to, bytes: numbered.into() })
     }
 
-    /// Packs the table into datagrams. The first has the newest records, so that news never waits for its turn. The
-    /// other records follow in id order, which no change disturbs. So a table that exceeds the limit rotates through
-    /// successive rounds, and no record is starved.
+    /// Packs the table into datagrams. The first has the newest records, so that news never waits
+    /// for its turn. The other records follow in id order, which no change disturbs. So a table
+    /// that exceeds the limit rotates through successive rounds, and no record is starved.
     fn pack_table(
         &mut self,
         cx: &Context<'_>,
@@ -146,14 +155,14 @@ impl TableRounds {
     }
 }
 
-/// The periods in which rounds bring a change to all of `live` members. With a fanout of 1, that takes about
-/// log2 N + ln N rounds (Demers and others, 1987). The rest is a margin for loss.
+/// The periods in which rounds bring a change to all of `live` members. With a fanout of 1, that
+/// takes about log2 N + ln N rounds (Demers and others, 1987). The rest is a margin for loss.
 fn spread_periods(live: usize) -> usize {
     2 * live.max(1).ilog2() as usize + 6
 }
 
-/// Draws distinct peers uniformly from the members that are alive or suspect. A suspect must learn of the suspicion to
-/// refute it.
+/// Draws distinct peers uniformly from the members that are alive or suspect. A suspect must learn
+/// of the suspicion to refute it.
 fn choose_peers(cx: &mut Context<'_>) -> Vec<(MemberId, SocketAddr)> {
     let mut peers = Vec::new();
     cx.peers.gossip_targets(cx.rng, cx.config.gossip_fanout, &mut peers);
@@ -176,7 +185,8 @@ fn fill_datagram<'a>(
             if !packed.is_empty() {
                 break;
             }
-            // No datagram of this node has room for the member's attributes. A table exchange delivers them.
+            // No datagram of this node has room for the member's attributes. A table exchange
+            // delivers them.
             datagram.push_with_proof(&record.bare_update(cx.now), proof.as_ref());
         }
         packed.push(record.id());

@@ -34,7 +34,8 @@ pub(crate) enum Ended {
         peer: MemberId,
         address: SocketAddr,
     },
-    /// An attempt to reconnect has shown which member of this cluster listens at an address, if any.
+    /// An attempt to reconnect has shown which member of this cluster listens at an address, if
+    /// any.
     Contacted {
         address: SocketAddr,
         member: Option<MemberId>,
@@ -69,7 +70,8 @@ impl StreamHandlers {
             (Role::Join { seed, redirects, .. }, Some(error)) => {
                 join_broke_off(cx, &handler, seed, redirects, error)
             }
-            // An attempt to reconnect has no member to fall back to: it runs under this node's own id.
+            // An attempt to reconnect has no member to fall back to: it runs under this node's own
+            // id.
             (Role::Exchange { peer, .. }, error) if peer == cx.own.id => {
                 let is_gone = matches!(
                     error,

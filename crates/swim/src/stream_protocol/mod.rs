@@ -1,4 +1,5 @@
-//! Streams: joins, exchanges of whole tables (push-pull) and direct probes. Each stream has a handler.
+//! Streams: joins, exchanges of whole tables (push-pull) and direct probes. Each stream has a
+//! handler.
 //!
 //! ```text
 //!   join, exchange   caller   hello          table                          [newer claims] close
@@ -96,8 +97,8 @@ pub(crate) enum Received {
     Refusal(Refuse),
     /// Apply these, and call [`StreamHandlers::outdated`] for each that is older than the table's.
     Updates(Vec<Update>),
-    /// A ping reached this process, or was meant for another one. The handler answers it: pass the answers to the
-    /// frame's datagrams to [`StreamHandlers::add_answers`].
+    /// A ping reached this process, or was meant for another one. The handler answers it: pass the
+    /// answers to the frame's datagrams to [`StreamHandlers::add_answers`].
     Ping {
         not_me: bool,
     },
@@ -181,8 +182,8 @@ impl StreamHandlers {
         }
     }
 
-    /// The next part of the table. After its end come the missing members, and the claims of which the peer has older
-    /// ones. These come last, so that the records before them stay in id order.
+    /// The next part of the table. After its end come the missing members, and the claims of which
+    /// the peer has older ones. These come last, so that the records before them stay in id order.
     pub(crate) fn next_chunk(
         &mut self,
         cx: &mut Context<'_>,
@@ -238,7 +239,8 @@ impl StreamHandlers {
         handler.peer = Some(sender.id);
 
         match (handler.role, frame) {
-            // Both ends are this node. The server end answers, so that the caller end notices it, too.
+            // Both ends are this node. The server end answers, so that the caller end notices it,
+            // too.
             (Role::Serve, _) if sender == cx.own => {
                 let detail = "the caller is this node itself".to_owned();
                 handler.finish_with(refusal(RefuseCode::Other, detail));
@@ -278,8 +280,8 @@ impl StreamHandlers {
         }
     }
 
-    /// A frame could not be decoded. Returns the error with which the stream ends. A caller of another
-    /// cluster first learns which one it has reached.
+    /// A frame could not be decoded. Returns the error with which the stream ends. A caller of
+    /// another cluster first learns which one it has reached.
     pub(crate) fn invalid_frame(
         &mut self,
         cx: &Context<'_>,
@@ -335,7 +337,8 @@ impl StreamHandlers {
     }
 }
 
-/// A ping that only carries datagrams or a fetch. Any process at the address answers it, as it would by UDP.
+/// A ping that only carries datagrams or a fetch. Any process at the address answers it, as it
+/// would by UDP.
 fn carrier_ping(cx: &Context<'_>, peer: MemberId) -> Frame {
     let life = cx.table.live_life(peer);
     let target = life.map_or(Process::from_u32(0), |it| Target::of(peer, it).process);
@@ -349,8 +352,8 @@ fn hello(cx: &Context<'_>, purpose: Purpose, after: Option<MemberId>) -> Hello {
     Hello { purpose, protocol, own, parameters: None, after, bans: Vec::new(), unix_ms }
 }
 
-/// Sends a chunk of the table. If the table has more than doubled since its transfer was admitted, as in a
-/// cluster that starts, the transfer budget must first cover the new records.
+/// Sends a chunk of the table. If the table has more than doubled since its transfer was admitted,
+/// as in a cluster that starts, the transfer budget must first cover the new records.
 fn continue_table(cx: &mut Context<'_>, handler: &mut StreamHandler) -> Step {
     let Some(admitted) = handler.admitted_len.take() else { return Step::Chunk };
     let added = cx.table.len().saturating_sub(admitted);

@@ -27,8 +27,8 @@ impl StreamHandlers {
                 handler.missing_sent = Sent::UpTo(None);
                 records += cx.lost.len();
             }
-            // Otherwise a cluster whose nodes restart one by one forgets which members died lately, and
-            // takes a claim that was cut off meanwhile for a new member.
+            // Otherwise a cluster whose nodes restart one by one forgets which members died lately,
+            // and takes a claim that was cut off meanwhile for a new member.
             handler.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));
         }
         if cx.table_budget.take_table(cx.now, records) {

@@ -20,7 +20,8 @@ pub(super) struct StreamHandler {
     pub(super) peer: Option<MemberId>,
     /// How much of this node's table has been sent.
     pub(super) sent: Sent,
-    /// How much of the list of missing members has been sent. Only an older release that joins gets the list.
+    /// How much of the list of missing members has been sent. Only an older release that joins gets
+    /// the list.
     pub(super) missing_sent: Sent,
     /// Number of records in this node's table when its transfer was admitted. `None` once the table
     /// is being sent.
@@ -31,8 +32,8 @@ pub(super) struct StreamHandler {
     pub(super) progressed: bool,
     /// The peer's whole table has arrived.
     pub(super) received_all: bool,
-    /// Members about which the peer has older claims or attributes than this node. A newcomer has none
-    /// about members that died lately.
+    /// Members about which the peer has older claims or attributes than this node. A newcomer has
+    /// none about members that died lately.
     pub(super) outdated_at_peer: BTreeSet<MemberId>,
     /// A frame to send before the stream is closed.
     pub(super) last_frame: Option<Frame>,
@@ -87,7 +88,8 @@ impl StreamHandler {
         self.progressed |= up_to > self.received_up_to;
         self.received_up_to = self.received_up_to.max(up_to);
         if last {
-            // The first last chunk ends the peer's table. A second one ends a caller's newer claims.
+            // The first last chunk ends the peer's table. A second one ends a caller's newer
+            // claims.
             self.closing |= self.received_all && self.role == Role::Serve;
             self.received_all = true;
         }

@@ -40,8 +40,8 @@ impl ViewAgreement {
         Agreement { agree, heard, live: shared.table.live_len(), failed: shared.lost.len(), window }
     }
 
-    /// Whether agreement was reached or lost since the last call. A new node differs from the others at
-    /// first, which is no news.
+    /// Whether agreement was reached or lost since the last call. A new node differs from the
+    /// others at first, which is no news.
     pub(crate) fn has_changed(&mut self, count: Agreement) -> bool {
         let complete = count.is_complete();
         count.heard > 0 && std::mem::replace(&mut self.agreed, complete) != complete

@@ -59,8 +59,9 @@ impl HealthState {
         self.grades.record(now, observer, grade);
     }
 
-    /// How much of the cluster is up, while this many members are suspected, `together` were lost together,
-    /// `silent` ones are unreachable without a verdict, and `replaced` ones have a successor.
+    /// How much of the cluster is up, while this many members are suspected, `together` were lost
+    /// together, `silent` ones are unreachable without a verdict, and `replaced` ones have a
+    /// successor.
     pub(crate) fn cluster(
         &self,
         shared: &SharedState,

@@ -1,4 +1,5 @@
-//! The trackers behind what a node shows its users. Only [`wall_clock`] changes what the protocol does.
+//! The trackers behind what a node shows its users. Only [`wall_clock`] changes what the protocol
+//! does.
 
 mod accusations;
 pub(crate) mod agreement;

@@ -4,8 +4,9 @@
 //!   several members fall silent at the same time ──> Losses ────────> Event::CutOff
 //!   the same processes return ──> all are back, or no more follow ──> Event::Healed
 //! ```
-//! The times of the verdicts do not tell a partition from members that die one after another: a small side
-//! fails the other side in several rounds. The difference is that a partition silences all of them at once.
+//! The times of the verdicts do not tell a partition from members that die one after another: a
+//! small side fails the other side in several rounds. The difference is that a partition silences
+//! all of them at once.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -37,8 +38,8 @@ struct Group {
 }
 
 impl Group {
-    /// The number of members for which `counts` holds. 0 if they may be on one host, because the sessions of an agent fall
-    /// silent with it.
+    /// The number of members for which `counts` holds. 0 if they may be on one host, because the
+    /// sessions of an agent fall silent with it.
     fn count(&self, shared: &SharedState, counts: impl Fn(MemberId) -> bool) -> usize {
         let members = || self.members.iter().copied().filter(|id| counts(*id));
         let mut hosts = members().filter(|id| !shared.session_count.contains(*id));
@@ -71,7 +72,8 @@ pub(crate) struct Losses {
     /// The largest of the earlier groups.
     earlier: Group,
     burst: Option<Burst>,
-    /// The number of missing members at the last review. `None` if a member has failed or joined since.
+    /// The number of missing members at the last review. `None` if a member has failed or joined
+    /// since.
     reviewed: Option<usize>,
     together: usize,
 }
@@ -106,7 +108,8 @@ impl Losses {
         is_partition.then_some(lost)
     }
 
-    /// Drops the members that are no longer missing, and those at whose address another member lives.
+    /// Drops the members that are no longer missing, and those at whose address another member
+    /// lives.
     fn drop_explained(&mut self, shared: &SharedState) {
         if self.latest.members.is_empty() && self.earlier.members.is_empty() {
             return;
@@ -149,15 +152,16 @@ impl Losses {
     }
 }
 
-/// How far apart two verdicts may be to share the event of a partition. Each observer counts the silence from its own last
-/// ack, which adds about a period of error. Deaths that are half a detection time apart should not share an event,
-/// unless pings are so rare that the verdicts of one partition are that far apart too.
+/// How far apart two verdicts may be to share the event of a partition. Each observer counts the
+/// silence from its own last ack, which adds about a period of error. Deaths that are half a
+/// detection time apart should not share an event, unless pings are so rare that the verdicts of
+/// one partition are that far apart too.
 fn verdict_spread(config: &Config) -> Duration {
     (config.detection_time / 2).saturating_sub(config.period).max(config.longest_period() * 3 / 2)
 }
 
-/// The addresses that are in both lists. Only the short list is sorted, and by integers, which compare faster than
-/// addresses: in a mass failure, every node does this in every period.
+/// The addresses that are in both lists. Only the short list is sorted, and by integers, which
+/// compare faster than addresses: in a mass failure, every node does this in every period.
 fn common_addresses(
     few: Vec<SocketAddr>,
     many: impl Iterator<Item = SocketAddr>,
@@ -196,8 +200,8 @@ impl LifeCycle for Losses {
     }
 }
 
-/// The end of an isolation that was long enough to be a partition. An isolated node accuses nobody, so it
-/// has lost no member whose return could show the heal.
+/// The end of an isolation that was long enough to be a partition. An isolated node accuses nobody,
+/// so it has lost no member whose return could show the heal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct IsolationEnd {
     at: Option<Time>,
@@ -215,8 +219,8 @@ impl IsolationEnd {
         self.returned += 1;
     }
 
-    /// The number of members that are back, once, `quiet` after the isolation has ended. `None` if none is: a
-    /// newcomer ends an isolation too, but heals nothing.
+    /// The number of members that are back, once, `quiet` after the isolation has ended. `None` if
+    /// none is: a newcomer ends an isolation too, but heals nothing.
     pub(crate) fn take_returned(&mut self, now: Time, quiet: Duration) -> Option<usize> {
         self.at.take_if(|at| *at + quiet <= now)?;
         Some(self.returned).filter(|returned| *returned > 0)

@@ -99,7 +99,8 @@ impl Recovery {
         self.recovering.remove(&id);
     }
 
-    /// Members that return together were probably behind a partition, which is no sign that they flap.
+    /// Members that return together were probably behind a partition, which is no sign that they
+    /// flap.
     fn excuse_joint_returns(&mut self, now: Time, id: MemberId, detection_time: Duration) {
         let Some(other) = self.latest.replace(id).filter(|other| *other != id) else { return };
         if self.returns.get(&other).is_none_or(|last| now.since(last.at) > detection_time) {

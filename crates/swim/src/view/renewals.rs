@@ -1,5 +1,5 @@
-//! Since when members have been alive that refuted an accusation which this node never showed. That happens when a
-//! partition heals. Their new claims are no change for the users of this node.
+//! Since when members have been alive that refuted an accusation which this node never showed. That
+//! happens when a partition heals. Their new claims are no change for the users of this node.
 
 use std::collections::BTreeMap;
 

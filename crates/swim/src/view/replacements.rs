@@ -1,13 +1,16 @@
-//! Finds the missing members whose places live members have taken. They do not lower the health level.
+//! Finds the missing members whose places live members have taken. They do not lower the health
+//! level.
 //!
-//! A successor has the address, the zone and the tag keys of a missing member, and its name first appeared after that
-//! member was last heard. If this node does not know one of these times, the member is not replaced.
+//! A successor has the address, the zone and the tag keys of a missing member, and its name first
+//! appeared after that member was last heard. If this node does not know one of these times, the
+//! member is not replaced.
 //!
-//! Restarts erase these times, so each decision is kept, also in the state file. It ends when the failed process is no
-//! longer missing, or when the successor moves.
+//! Restarts erase these times, so each decision is kept, also in the state file. It ends when the
+//! failed process is no longer missing, or when the successor moves.
 //!
-//! An index of all live members by address would cost memory for each member. So a change is only tested, in O(log n),
-//! for whether it can affect a replacement. If it can, one search covers it together with the changes that follow.
+//! An index of all live members by address would cost memory for each member. So a change is only
+//! tested, in O(log n), for whether it can affect a replacement. If it can, one search covers it
+//! together with the changes that follow.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,10 +27,12 @@ use crate::shared::SharedState;
 use crate::view::partition::address_key;
 use crate::view::strangers::Strangers;
 
-/// Two searches are at least this time apart for each live and missing member: 1 s at 10,000 members.
+/// Two searches are at least this time apart for each live and missing member: 1 s at 10,000
+/// members.
 const SEARCH_INTERVAL_PER_MEMBER: Duration = Duration::from_micros(100);
 
-/// Of the live members that claim one address, at most this many can be successors: those that appeared last.
+/// Of the live members that claim one address, at most this many can be successors: those that
+/// appeared last.
 const OCCUPANTS_MAX: usize = 8;
 
 /// The arrival of a name that is older than this node can tell. Such a member replaces nobody.
@@ -41,9 +46,11 @@ type FactOf<'a> = &'a dyn Fn(MemberId) -> Option<Update>;
 pub(crate) struct Replacements {
     /// The successor of each replaced member.
     successor_of: BTreeMap<MemberId, MemberId>,
-    /// The failed life and the successor of each member that has been replaced, even if the successor is down now.
+    /// The failed life and the successor of each member that has been replaced, even if the
+    /// successor is down now.
     decided: BTreeMap<MemberId, (Life, MemberId)>,
-    /// Whether this node has its cluster's facts. Until then, it neither keeps nor drops a decision.
+    /// Whether this node has its cluster's facts. Until then, it neither keeps nor drops a
+    /// decision.
     is_informed: bool,
     /// The successors in both maps.
     successors: BTreeSet<MemberId>,
@@ -53,12 +60,14 @@ pub(crate) struct Replacements {
     has_occupants: bool,
     /// When a name first appeared, if its record has a later time.
     appeared: BTreeMap<MemberId, Time>,
-    /// The names in this node's state file that have had no record yet, and whether the file lists each as live.
+    /// The names in this node's state file that have had no record yet, and whether the file lists
+    /// each as live.
     restored: BTreeMap<MemberId, bool>,
     /// No live member appeared after this time.
     latest_arrival: Time,
     own_attributes: Option<AttributesVersion>,
-    /// [`Strangers::changes`] at the last update. A failed member that is still heard has no successor.
+    /// [`Strangers::changes`] at the last update. A failed member that is still heard has no
+    /// successor.
     stranger_changes: u64,
     /// The number of missing members at the last update. `None` if a member has failed since.
     missing: Option<usize>,
@@ -102,12 +111,14 @@ impl Replacements {
         self.changes
     }
 
-    /// A new claim overwrites the time `since` in a member's record. `has_past`: the name left or failed before.
+    /// A new claim overwrites the time `since` in a member's record. `has_past`: the name left or
+    /// failed before.
     pub(crate) fn keep_arrival(&mut self, id: MemberId, since: Time, has_past: bool) {
         self.appeared.entry(id).or_insert(if has_past { LONG_AGO } else { since });
     }
 
-    /// A member has had a place of its own, at another address or in an earlier run, so it replaces nobody.
+    /// A member has had a place of its own, at another address or in an earlier run, so it replaces
+    /// nobody.
     pub(crate) fn rule_out(&mut self, id: MemberId) {
         self.appeared.insert(id, LONG_AGO);
     }
@@ -256,7 +267,8 @@ impl Replacements {
             let successor = occupants.and_then(|occupants| {
                 let recorded = || Some(Member::new(table.get(id)?, Observed::default()));
                 let member = lost.kept(id).cloned().or_else(recorded)?;
-                // When a peer's graveyard closes a failure, the record loses its time and its accuser.
+                // When a peer's graveyard closes a failure, the record loses its time and its
+                // accuser.
                 let fact = fact_of(id)
                     .filter(|it| it.claim.life() == member.life() && member.accuser().is_none());
                 let member = fact.and_then(|it| Member::reported(&it, now)).unwrap_or(member);
@@ -292,8 +304,8 @@ impl Replacements {
         visited
     }
 
-    /// The member's successor, if that has only just failed or left. Otherwise each quick restart would lower the health
-    /// level by all earlier names.
+    /// The member's successor, if that has only just failed or left. Otherwise each quick restart
+    /// would lower the health level by all earlier names.
     fn restarting_successor(
         &mut self,
         shared: &SharedState,
@@ -324,7 +336,8 @@ impl Replacements {
         let arrival = self.arrival(live, fact_of);
         let is_match = match last_heard_of(config, missing) {
             Some(heard) => heard < arrival && live.attributes.tags.keys().eq(missing.tags().keys()),
-            // A state file has no tags. If it lists the member as live, it also has all names that were live beside it.
+            // A state file has no tags. If it lists the member as live, it also has all names that
+            // were live beside it.
             None => self.restored.get(&missing.id()) == Some(&true) && arrival != LONG_AGO,
         };
         is_match && live.attributes.zone == missing.zone()
@@ -341,8 +354,8 @@ fn last_heard_of(config: &Config, member: &Member) -> Option<Time> {
     last_heard(config, member.since(), member.accuser(), member.evidence().copied())
 }
 
-/// The earliest time at which a failed member may have been heard last. `None` for a failure without an accuser:
-/// it comes from a state file, or the member has reported it itself.
+/// The earliest time at which a failed member may have been heard last. `None` for a failure
+/// without an accuser: it comes from a state file, or the member has reported it itself.
 fn last_heard(
     config: &Config,
     failed_at: Time,
@@ -350,7 +363,8 @@ fn last_heard(
     evidence: Option<Evidence>,
 ) -> Option<Time> {
     let silence = evidence.map(|it| it.last_ack_age).or(accuser.map(|_| config.detection_time))?;
-    // The age of a claim omits its time in transit and in verification, and a restart may take only milliseconds.
+    // The age of a claim omits its time in transit and in verification, and a restart may take only
+    // milliseconds.
     Some(failed_at - silence - config.detection_time)
 }
 
@@ -381,7 +395,8 @@ mod tests {
     const MEMBERS: usize = 200;
     const LATER: Time = Time::from_millis(START.as_millis() + 100_000);
 
-    /// Applies a claim about the member `place` at the address of the member `at`. Returns whether a search has run.
+    /// Applies a claim about the member `place` at the address of the member `at`. Returns whether
+    /// a search has run.
     fn apply(
         (shared, replacements): &mut (SharedState, Replacements),
         now: Time,

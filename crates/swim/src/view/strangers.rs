@@ -1,7 +1,7 @@
 //! Processes that this node hears, and that are no members.
 //!
-//! One has the name of a live member, and waits for it. Another is the process of a member that failed: it
-//! waits to rejoin, or nobody reaches it at its advertised address.
+//! One has the name of a live member, and waits for it. Another is the process of a member that
+//! failed: it waits to rejoin, or nobody reaches it at its advertised address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,15 +16,15 @@ use crate::shared::context::Context;
 /// At most this many are remembered.
 const STRANGERS_MAX: usize = 64;
 
-/// A stranger calls one random node in each exchange interval. It is shown for this many intervals after
-/// it called this one: 100 s by default.
+/// A stranger calls one random node in each exchange interval. It is shown for this many intervals
+/// after it called this one: 100 s by default.
 const SHOWN_INTERVALS: u32 = 25;
 
 /// A stranger that is heard again within this time is not reported anew.
 const REMEMBERED: Duration = Duration::from_secs(10 * 60);
 
-/// A failed member that is back refutes within this many periods. It is reported only if it is heard for
-/// longer.
+/// A failed member that is back refutes within this many periods. It is reported only if it is
+/// heard for longer.
 const RETURN_PERIODS: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,8 @@ pub(crate) struct Strangers {
 }
 
 impl Strangers {
-    /// A process that is no member was heard. True once if it is that of a failed member, and does not return.
+    /// A process that is no member was heard. True once if it is that of a failed member, and does
+    /// not return.
     pub(crate) fn hear_failed(&mut self, cx: &Context<'_>, sender: Target, host: IpAddr) -> bool {
         let Some(Record { claim, .. }) = cx.table.get(sender.id) else { return false };
         if claim.status() != Status::Failed || Target::of(claim.id, claim.life()) != sender {

@@ -1,7 +1,8 @@
-//! Decides which Unix time this node goes by. Failure detection needs none, but bans and shared maps do.
+//! Decides which Unix time this node goes by. Failure detection needs none, but bans and shared
+//! maps do.
 //!
-//! **A node goes by its own wall clock, unless most hosts agree on another time.** The table keeps that time, and it
-//! runs with the monotonic clock.
+//! **A node goes by its own wall clock, unless most hosts agree on another time.** The table keeps
+//! that time, and it runs with the monotonic clock.
 //!
 //! ```text
 //!   a hello ── the peer's time ──> one reading per peer ──> the median, less this node's own clock ──> the difference
@@ -9,7 +10,8 @@
 //!                                                                    period ──> only these readings vote ──> the time
 //!   a difference lasts ──> one peer is read again every minute
 //! ```
-//! Only a round moves the time by much. So neither a step of one clock nor an outdated reading ends a ban or an entry.
+//! Only a round moves the time by much. So neither a step of one clock nor an outdated reading ends
+//! a ban or an entry.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -74,7 +76,8 @@ impl WallClock {
         if median.unsigned_abs() < TOLERANCE_MS { 0 } else { median }
     }
 
-    /// By how much the table's time is ahead of the clocks of most peers. 0 if those agree with this node's clock.
+    /// By how much the table's time is ahead of the clocks of most peers. 0 if those agree with
+    /// this node's clock.
     pub(crate) fn lead_over_most_ms(&self) -> u64 {
         match self.difference_ms() {
             0 => 0,
@@ -82,7 +85,8 @@ impl WallClock {
         }
     }
 
-    /// By how much the table's time is ahead of the earliest clock of a peer. 0 within the tolerance.
+    /// By how much the table's time is ahead of the earliest clock of a peer. 0 within the
+    /// tolerance.
     pub(crate) fn lead_over_any_ms(&self) -> u64 {
         let leads = self.readings.iter().map(|reading| reading.ahead_ms.min(0).unsigned_abs());
         leads.max().filter(|lead_ms| *lead_ms >= TOLERANCE_MS).unwrap_or_default()
@@ -124,7 +128,8 @@ impl WallClock {
         Some(difference).filter(|_| self.reported && !was_reported)
     }
 
-    /// Once per period: reads a peer if that is due. Returns the time to which the table must be set.
+    /// Once per period: reads a peer if that is due. Returns the time to which the table must be
+    /// set.
     pub(crate) fn follow(&mut self, cx: &mut Context<'_>) -> Option<u64> {
         let readings = self.readings.len();
         self.readings.retain(|reading| cx.peers.contains(reading.peer));
@@ -221,7 +226,8 @@ impl WallClock {
         !self.readings.iter().any(|it| it.peer == peer && it.ahead_ms.abs_diff(ahead_ms) < STEP_MS)
     }
 
-    /// The median lead of the peers over this wall clock; of an even number, the one that is closer to 0.
+    /// The median lead of the peers over this wall clock; of an even number, the one that is closer
+    /// to 0.
     fn median(&self) -> i64 {
         let leads = self.readings.iter().map(|it| it.ahead_ms.saturating_sub(self.own_ahead_ms));
         let mut sorted: Vec<i64> = leads.collect();

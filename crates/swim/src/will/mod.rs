@@ -1,5 +1,5 @@
-//! Fast crash detection: a killed process is known to be dead as soon as its kernel has closed its sockets. A *will* is
-//! the secret of a process, with which its watchers prove the crash.
+//! Fast crash detection: a killed process is known to be dead as soon as its kernel has closed its
+//! sockets. A *will* is the secret of a process, with which its watchers prove the crash.
 //!
 //! ```text
 //!   watched.rs   gives the secret of this process to three watchers, over a silent stream each
@@ -8,24 +8,25 @@
 //! ```
 //! The verdict is the detector's: `detector/observers/closed_ports.rs`.
 //!
-//! A watcher probes the ports only if the stream was closed cleanly, and not by a reset or a timeout. Unless the host
-//! rejects both UDP and TCP, the member has the full detection time to answer. The feature uses about six file
-//! descriptors per node.
+//! A watcher probes the ports only if the stream was closed cleanly, and not by a reset or a
+//! timeout. Unless the host rejects both UDP and TCP, the member has the full detection time to
+//! answer. The feature uses about six file descriptors per node.
 //!
 //! # Limits
 //! `docs/detection.md` lists what the feature does not cover. These are the details:
 //!
-//! - A watcher does nothing if the port has never answered, or if the watcher has stalled or suspects a partition
-//!   (`detector/condition.rs`). So among up to four members, a second crash within three detection times takes longer
-//!   to detect.
+//! - A watcher does nothing if the port has never answered, or if the watcher has stalled or
+//!   suspects a partition (`detector/condition.rs`). So among up to four members, a second crash
+//!   within three detection times takes longer to detect.
 //! - A rejected UDP probe is ignored if the member has recently been reachable only by TCP.
-//! - Where ICMP "port unreachable" is filtered, a crash takes the full detection time. On Windows, and with the
-//!   mirrored networking of WSL, closed ports reportedly do not refuse connections.
-//! - The kernel closes the sockets only after it has freed the process's memory and written any core dump.
-//! - The UDP probe briefly shares the node's port (`crates/node/src/transport/port_probe.rs`). If that fails, the node
-//!   logs a warning, and normal detection applies.
-//! - A process that is wrongly declared dead this way reports the problem `will_used`, and runs without fast crash
-//!   detection until it restarts.
+//! - Where ICMP "port unreachable" is filtered, a crash takes the full detection time. On Windows,
+//!   and with the mirrored networking of WSL, closed ports reportedly do not refuse connections.
+//! - The kernel closes the sockets only after it has freed the process's memory and written any
+//!   core dump.
+//! - The UDP probe briefly shares the node's port (`crates/node/src/transport/port_probe.rs`). If
+//!   that fails, the node logs a warning, and normal detection applies.
+//! - A process that is wrongly declared dead this way reports the problem `will_used`, and runs
+//!   without fast crash detection until it restarts.
 
 mod proofs;
 mod watched;
@@ -61,8 +62,8 @@ pub enum WillStep {
     Give(WillId, SocketAddr, Will),
     /// Close the stream. If this node gave the will, send one byte first, which takes it back.
     Close(WillId),
-    /// Call [`Engine::knock_refused`](crate::Engine::knock_refused) if this address refuses a datagram and then a
-    /// stream. This is a port probe.
+    /// Call [`Engine::knock_refused`](crate::Engine::knock_refused) if this address refuses a
+    /// datagram and then a stream. This is a port probe.
     Knock(WillId, SocketAddr),
 }
 
@@ -141,7 +142,8 @@ impl Wills {
         self.watcher.port_probes_due(cx, &mut self.steps);
     }
 
-    /// Another member sent this will as a proof. True if it is that of this process, for the first time.
+    /// Another member sent this will as a proof. True if it is that of this process, for the first
+    /// time.
     pub(crate) fn exposes_own(&mut self, will: &Will) -> bool {
         self.watched.as_mut().is_some_and(|watched| watched.expose(will))
     }

@@ -23,8 +23,9 @@ struct Proof {
 impl Proofs {
     /// Whether the will proves a claim that is news to the table.
     ///
-    /// The claim must be about the very life that is live there, since anybody can make up an instance together with
-    /// its secret. And a secret serves once, since all members know it afterwards.
+    /// The claim must be about the very life that is live there, since anybody can make up an
+    /// instance together with its secret. And a secret serves once, since all members know it
+    /// afterwards.
     pub(crate) fn check(&self, table: &Table, claim: &Claim, will: &Will) -> bool {
         let is_ended = |held: Claim| {
             held.is_live() && held.life() == claim.life() && held.version < claim.version

@@ -1,7 +1,7 @@
 //! This node as a watched process: its will, and the watchers that have it.
 //!
-//! Watchers are chosen among the observers. So a member keeps about three wills at any cluster size, and knows
-//! whether the ports of their processes used to answer.
+//! Watchers are chosen among the observers. So a member keeps about three wills at any cluster
+//! size, and knows whether the ports of their processes used to answer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,8 +20,9 @@ const WATCHERS: usize = 3;
 /// A stream that ends sooner did not open, or the member declined the will.
 const TAKEN_AFTER: Duration = Duration::from_secs(10);
 
-/// Periods before a member is asked again, by how often in a row it has declined. A member that does not know this
-/// process yet, one without wills and a proxy that restarts all close the stream alike.
+/// Periods before a member is asked again, by how often in a row it has declined. A member that
+/// does not know this process yet, one without wills and a proxy that restarts all close the stream
+/// alike.
 const RETRY_PERIODS: [u32; 6] = [0, 1, 8, 64, 512, 4_096];
 
 #[derive(Debug)]
@@ -71,7 +72,8 @@ impl WatchedProcess {
             stays
         });
 
-        // One that was not heard may be invented, to direct streams at somebody. Observers ping a newcomer at once.
+        // One that was not heard may be invented, to direct streams at somebody. Observers ping a
+        // newcomer at once.
         observers.retain(|((id, instance), _)| {
             cx.heartbeats.get(*id).is_some_and(|heard| heard.life.instance == *instance)
         });

@@ -22,9 +22,9 @@ use crate::timers::{Timer, Timers};
 /// At most this many wills. More members than its subjects ask a node only while views differ.
 const WILLS_MAX: usize = 2 * OBSERVERS;
 
-/// The pauses between the attempts of a port probe, in milliseconds. A kernel closes the sockets of a process one by
-/// one, so the first attempt may find a port open. The later ones make up for loss. Linux refuses only six datagrams of
-/// one host in a burst.
+/// The pauses between the attempts of a port probe, in milliseconds. A kernel closes the sockets of
+/// a process one by one, so the first attempt may find a port open. The later ones make up for
+/// loss. Linux refuses only six datagrams of one host in a burst.
 const PROBE_PAUSES_MS: [u64; 4] = [2, 8, 32, 128];
 
 #[derive(Debug, Default)]
@@ -33,7 +33,8 @@ pub(crate) struct Watcher {
     probes: Vec<PortProbe>,
 }
 
-/// Tests whether the ports of a process are closed, after the stream of its will has ended in order.
+/// Tests whether the ports of a process are closed, after the stream of its will has ended in
+/// order.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PortProbe {
     pub(crate) will: Will,

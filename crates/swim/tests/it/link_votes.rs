@@ -60,7 +60,8 @@ fn a_member_stays_if_a_fifth_of_the_others_reach_it_and_fails_if_fewer_do() {
 
 #[test]
 fn a_vote_that_does_not_arrive_counts_for_the_member() {
-    // Nodes 1 and 2 reach node 0, but the vote of node 1 gets to no other node. Eight of nine votes would be enough.
+    // Nodes 1 and 2 reach node 0, but the vote of node 1 gets to no other node. Eight of nine votes
+    // would be enough.
     let mut net = Net::warmed_up(11);
     let keeps_link = keeps_links(2);
     net.passes = Box::new(move |from, to| keeps_link(from, to) && (from != 1 || to <= 2));
@@ -81,7 +82,8 @@ fn a_single_lossy_member_fails_unless_only_one_other_member_can_vote() {
 #[test]
 fn two_lossy_members_of_five_are_marked_and_do_not_protect_each_other() {
     let mut net = Net::warmed_up(5);
-    // A counter for each link, so that the packets of one link do not decide which packets of another link pass.
+    // A counter for each link, so that the packets of one link do not decide which packets of
+    // another link pass.
     let packets: [[Cell<u32>; 5]; 2] = Default::default();
     net.streams = false;
     net.passes = Box::new(move |from, to| {

@@ -65,7 +65,8 @@ fn a_link_that_heals_at_any_point_of_a_measurement_is_soon_reachable() {
     let mut was_unreachable = false;
     for lost_pings in 5..10 {
         let mut net = Net::in_turns(30);
-        // The tester is no observer of node 4, so no regular ping shows it that the link has healed.
+        // The tester is no observer of node 4, so no regular ping shows it that the link has
+        // healed.
         let before = before_4(&mut net, 15);
         let (asker, tester) = (before[0], before[14]);
         net.passes = Box::new(move |from, to| [from, to] != [tester, 4]);
@@ -93,7 +94,8 @@ fn requests(net: &Net) -> Vec<usize> {
 
 #[test]
 fn a_member_fails_for_a_bad_link_only_after_two_votes() {
-    // First, 14 of the 20 random testers find the link bad. After the others have measured again, `later` do.
+    // First, 14 of the 20 random testers find the link bad. After the others have measured again,
+    // `later` do.
     for (later, fails) in [(20, true), (16, false), (14, false)] {
         let mut net = Net::in_turns(30);
         let before = before_4(&mut net, 29);

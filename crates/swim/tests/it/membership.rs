@@ -338,7 +338,8 @@ fn a_life_that_ended_in_an_earlier_run_does_not_return() {
     assert!(shown.is_live() && shown.life().generation > ended.generation, "{:?}", shown.life());
 }
 
-/// Otherwise that member would introduce this one as alive to newcomers, which would then declare it failed.
+/// Otherwise that member would introduce this one as alive to newcomers, which would then declare
+/// it failed.
 #[test]
 fn a_leave_reaches_a_member_that_is_still_leaving() {
     let mut net = Net::converged(2, &config());
@@ -366,7 +367,8 @@ fn a_restart_at_the_same_address_is_not_reported_as_a_name_takeover() {
 
 #[test]
 fn only_a_verdict_against_the_present_life_of_a_member_counts_as_refuted() {
-    // The claim's subject, how many generations it lies back, its status, and whether the node has left.
+    // The claim's subject, how many generations it lies back, its status, and whether the node has
+    // left.
     for (subject, back, status, has_left, counts) in [
         (0, 0, Status::Failed, false, true),
         (0, 0, Status::Suspect, false, false),

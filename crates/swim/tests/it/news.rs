@@ -1,4 +1,5 @@
-//! News is forwarded at once, within a budget. `Net::deliver` fires no timer, so it shows what bursts alone achieve.
+//! News is forwarded at once, within a budget. `Net::deliver` fires no timer, so it shows what
+//! bursts alone achieve.
 
 use std::time::Duration;
 

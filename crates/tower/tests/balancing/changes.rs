@@ -67,7 +67,8 @@ async fn a_suspect_member_stays_and_a_failed_one_is_removed_until_it_restarts() 
     let change = with_timeout(members.next()).await;
     let Some(Change::Insert(_, inserted)) = change else { panic!("not inserted: {change:?}") };
     assert!(!inserted.is_suspect());
-    // A frozen member is suspected before it fails. A closed port would show that the process is gone.
+    // A frozen member is suspected before it fails. A closed port would show that the process is
+    // gone.
     let frozen = freeze(&a).await;
     let change = {
         let next = with_timeout(members.next());

@@ -25,7 +25,8 @@ pub(crate) fn node(name: &str) -> Builder {
     Node::builder("tests").name(name).period(period)
 }
 
-/// Starts a node that joins through `seeds`. No address is used twice, so the clusters of parallel tests never meet.
+/// Starts a node that joins through `seeds`. No address is used twice, so the clusters of parallel
+/// tests never meet.
 pub(crate) async fn start(builder: Builder, seeds: &[&Node]) -> Node {
     static NETWORK: LazyLock<Network> = LazyLock::new(|| Network::new(0));
     static PORTS: AtomicU16 = AtomicU16::new(1);

@@ -1,4 +1,5 @@
-//! A balancer and all watchers of a node show its member list, whatever changes during cuts and stalls.
+//! A balancer and all watchers of a node show its member list, whatever changes during cuts and
+//! stalls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -18,7 +19,8 @@ const SECOND: Duration = Duration::from_secs(1);
 type Describe = fn(&Member) -> Option<String>;
 type Shown = BTreeMap<Name, String>;
 
-/// What one reader has been told. Each reader has its own task, so that a missing wake-up is noticed.
+/// What one reader has been told. Each reader has its own task, so that a missing wake-up is
+/// noticed.
 #[derive(Clone)]
 struct Mirror {
     reader: &'static str,

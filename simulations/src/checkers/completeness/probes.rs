@@ -65,8 +65,9 @@ impl Probes {
         }
     }
 
-    /// `frame` does not include its length prefix. Frames that a process sends need no such call: each ping on a stream
-    /// repeats one that was sent as a datagram, and may leave long after that one was answered.
+    /// `frame` does not include its length prefix. Frames that a process sends need no such call:
+    /// each ping on a stream repeats one that was sent as a datagram, and may leave long after that
+    /// one was answered.
     pub(crate) fn frame_received(&mut self, now: Time, process: usize, frame: &[u8]) {
         let Ok(frame) = FrameMessage::decode(self.cluster, frame, None) else { return };
         if let Frame::Ack { not_me: false, .. } = frame.frame {

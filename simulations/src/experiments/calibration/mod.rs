@@ -8,21 +8,21 @@
 //!   Interval    for D, then run for I, again and again, until a freeze ends after 120 s
 //! ```
 //!
-//! Threshold measures detection times, and Interval counts false positives. A third experiment, the crash of one node,
-//! is from the SWIM paper (Das, Gupta and Motivala, DSN 2002). `headcount-lab calibrate --repetitions 10` runs the
-//! Lifeguard paper's full parameter grid.
+//! Threshold measures detection times, and Interval counts false positives. A third experiment, the
+//! crash of one node, is from the SWIM paper (Das, Gupta and Motivala, DSN 2002).
+//! `headcount-lab calibrate --repetitions 10` runs the Lifeguard paper's full parameter grid.
 //!
-//! The period is 1 s, alpha is 5, beta is 6, and the latency is 100 to 500 us. The paper measured memberlist, so
-//! updates are gossiped as in memberlist (`spreads_as_memberlist`): every 200 ms to three peers, with a full table
-//! exchange every 30 s.
+//! The period is 1 s, alpha is 5, beta is 6, and the latency is 100 to 500 us. The paper measured
+//! memberlist, so updates are gossiped as in memberlist (`spreads_as_memberlist`): every 200 ms to
+//! three peers, with a full table exchange every 30 s.
 //!
-//! Two rules differ from memberlist, and may affect the number of false positives. A failure report that contradicts
-//! more recent contact is verified, and a member that refutes a failure takes a new generation. In addition, simulated
-//! nodes resume from a freeze at exactly the same instant and then exchange accusations, which adds false positives
-//! among the frozen nodes.
+//! Two rules differ from memberlist, and may affect the number of false positives. A failure report
+//! that contradicts more recent contact is verified, and a member that refutes a failure takes a
+//! new generation. In addition, simulated nodes resume from a freeze at exactly the same instant
+//! and then exchange accusations, which adds false positives among the frozen nodes.
 //!
-//! A node reads its queued messages at 10 us each. If the gap between two freezes is only 1 ms, refutations are stuck
-//! behind that queue. This causes Lifeguard's few false positives.
+//! A node reads its queued messages at 10 us each. If the gap between two freezes is only 1 ms,
+//! refutations are stuck behind that queue. This causes Lifeguard's few false positives.
 
 mod measure;
 mod pool;

@@ -1,5 +1,6 @@
 //! Compares the failure detectors. Each [`DetectionMeasurement`] is one row of the tables that
-//! `headcount-lab detect` prints, once per detector. `docs/measurements/detection.md` has the results.
+//! `headcount-lab detect` prints, once per detector. `docs/measurements/detection.md` has the
+//! results.
 //!
 //! ```text
 //! DetectionMeasurement --runs--> Run --of one detector--> Sample --many of them--> DetectionRow
@@ -7,13 +8,14 @@
 //! All detectors run the same scenarios with the same seeds. [`Run::scenario`] can be saved and run
 //! by itself.
 //!
-//! Most rows are based on three runs. Crashes and partitions with up to 200 nodes are based on 30. For a zone outage,
-//! the median and the 99th percentile are those of the dead hosts.
+//! Most rows are based on three runs. Crashes and partitions with up to 200 nodes are based on 30.
+//! For a zone outage, the median and the 99th percentile are those of the dead hosts.
 //!
-//! The period is 1 s, and each detector has its default timeouts. Those of `swim` and `lifeguard` are longer, and grow
-//! with the cluster, so read the detection times together with the false failures. These two detectors tolerate a stall
-//! of 12 s among 128 nodes. They also keep a member that alternates between 5 s connected and 5 s disconnected
-//! (`toggle-5s`), whereas `observers` declares that member failed again and again, and damps it.
+//! The period is 1 s, and each detector has its default timeouts. Those of `swim` and `lifeguard`
+//! are longer, and grow with the cluster, so read the detection times together with the false
+//! failures. These two detectors tolerate a stall of 12 s among 128 nodes. They also keep a member
+//! that alternates between 5 s connected and 5 s disconnected (`toggle-5s`), whereas `observers`
+//! declares that member failed again and again, and damps it.
 
 mod counter;
 mod grid;

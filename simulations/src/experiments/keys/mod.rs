@@ -1,11 +1,12 @@
-//! Measures how the keys of members spread, beside the targets. Each [`KeysMeasurement`] is one row of the table that
-//! `headcount-lab keys` prints. `docs/measurements/keys.md` has the results.
+//! Measures how the keys of members spread, beside the targets. Each [`KeysMeasurement`] is one row
+//! of the table that `headcount-lab keys` prints. `docs/measurements/keys.md` has the results.
 //!
 //! Keys have 24 bytes, and values have 100 bytes.
 //!
 //! - `idle`: 100 nodes hold 100 keys each.
 //! - `change`: single keys change in a cluster of 1,000 nodes.
-//! - `map`: single entries change in a shared map with 1,000 entries of 1 KB, in a cluster of 100 nodes.
+//! - `map`: single entries change in a shared map with 1,000 entries of 1 KB, in a cluster of 100
+//!   nodes.
 //! - `newcomer`: a node joins 100 nodes that hold 10 MB in total. Bandwidth is unlimited.
 //! - `cut` and `load` take several minutes each, and `load` needs 7 GB of memory.
 

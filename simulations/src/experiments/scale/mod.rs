@@ -4,11 +4,13 @@
 //! All run the real engines on real bytes, with a period of one second and a latency of 0.5 to 1.5
 //! ms. Bytes are those on the network ([`crate::Packets::wire_bytes`]).
 //!
-//! In `heal`, the partition lasts 10 minutes, by which time the halves have forgotten each other. The time of
-//! `join-one` ends when the new node knows all members, and is known to all. In `churn`, tags change for 20 s. With
-//! loss, the time until a change has reached all nodes varies with `--seed`.
+//! In `heal`, the partition lasts 10 minutes, by which time the halves have forgotten each other.
+//! The time of `join-one` ends when the new node knows all members, and is known to all. In
+//! `churn`, tags change for 20 s. With loss, the time until a change has reached all nodes varies
+//! with `--seed`.
 //!
-//! Each simulated node has its own table, so the memory of a run grows with the square of the cluster size.
+//! Each simulated node has its own table, so the memory of a run grows with the square of the
+//! cluster size.
 
 mod change;
 mod churn;

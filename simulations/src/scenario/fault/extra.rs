@@ -1,4 +1,5 @@
-//! The faults that [`Fault`](super::Fault) lacks. That enum cannot grow, so every new kind goes here.
+//! The faults that [`Fault`](super::Fault) lacks. That enum cannot grow, so every new kind goes
+//! here.
 
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use crate::network::Latency;
 use crate::scenario::write::is_default;
 use crate::util::duration;
 
-/// A fault in [`Scenario::extra_faults`](crate::Scenario::extra_faults). It affects all hosts if it names none and
-/// picks none at random, including those that start later.
+/// A fault in [`Scenario::extra_faults`](crate::Scenario::extra_faults). It affects all hosts if it
+/// names none and picks none at random, including those that start later.
 ///
 /// ```
 /// use std::time::Duration;
@@ -48,7 +49,8 @@ pub struct ExtraFault {
     /// The rate of a limited link in each direction, including packet headers. At least 1.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kbit_per_s: Option<u32>,
-    /// The longest time that a packet waits at a limited link. The link drops packets that would wait longer.
+    /// The longest time that a packet waits at a limited link. The link drops packets that would
+    /// wait longer.
     #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub queue: Option<Duration>,
     /// How long each node of a rolling deploy is down, from the start of its leave. Default: 5 s.
@@ -89,30 +91,32 @@ fn latency<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Latency>, D::Er
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ExtraFaultKind {
-    /// Datagrams leave from another port than the advertised one, as behind NAT. Datagrams to that port arrive, and
-    /// streams do not.
+    /// Datagrams leave from another port than the advertised one, as behind NAT. Datagrams to that
+    /// port arrive, and streams do not.
     PortMapping,
     /// Datagrams and streams leave from a second address of the host. Both arrive there too.
     SecondAddress,
-    /// Everything that the nodes receive comes from the loopback address of a proxy. Replies to that address are lost.
+    /// Everything that the nodes receive comes from the loopback address of a proxy. Replies to
+    /// that address are lost.
     Sidecar,
     /// The hosts get new addresses while their processes run. Nothing answers at the old ones.
     AddressChange,
-    /// Firewalls refuse inbound streams, reset open ones when they carry data, and answer datagrams with "port
-    /// unreachable".
+    /// Firewalls refuse inbound streams, reset open ones when they carry data, and answer datagrams
+    /// with "port unreachable".
     Reject,
-    /// Stateful firewalls reject only new flows. Open streams go on, and so do datagrams from a peer with which the
-    /// host has exchanged one within two minutes.
+    /// Stateful firewalls reject only new flows. Open streams go on, and so do datagrams from a
+    /// peer with which the host has exchanged one within two minutes.
     RejectNewFlows,
-    /// The only seed of all nodes is a virtual address in front of the affected nodes. Each stream and each flow of
-    /// datagrams goes to a random one that runs, which may be the sender.
+    /// The only seed of all nodes is a virtual address in front of the affected nodes. Each stream
+    /// and each flow of datagrams goes to a random one that runs, which may be the sender.
     LoadBalancer,
-    /// The affected hosts reach all other hosts through one shared link with a limited rate. Requires targets,
-    /// [`ExtraFault::kbit_per_s`] and [`ExtraFault::queue`].
+    /// The affected hosts reach all other hosts through one shared link with a limited rate.
+    /// Requires targets, [`ExtraFault::kbit_per_s`] and [`ExtraFault::queue`].
     Bandwidth,
     /// The nodes leave gracefully in turn, stay [`down`](ExtraFault::down), and return.
     RollingDeploy,
-    /// Loses datagrams [`from`](ExtraFault::from) some nodes [`to`](ExtraFault::to) others. A file may write `loss`.
+    /// Loses datagrams [`from`](ExtraFault::from) some nodes [`to`](ExtraFault::to) others. A file
+    /// may write `loss`.
     #[serde(alias = "loss")]
     LinkLoss,
     /// Adds a latency in the same way. A file may write `latency`.
@@ -152,7 +156,8 @@ impl ExtraFault {
         self.nodes.is_empty() && self.random == 0 && self.from.is_none() && self.to.is_none()
     }
 
-    /// Whether it is a directed latency for the whole run, which describes the distance between sites.
+    /// Whether it is a directed latency for the whole run, which describes the distance between
+    /// sites.
     pub(crate) fn is_topology(&self) -> bool {
         self.kind == ExtraFaultKind::LinkLatency && self.at.is_zero() && self.until.is_none()
     }

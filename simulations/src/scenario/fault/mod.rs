@@ -56,7 +56,8 @@ pub use targets::{Direction, FrozenTimers, Protocol, Targets};
 
 /// One thing that goes wrong (or right again). Times count from the start of the scenario.
 ///
-/// Faults of links affect all nodes if they name none and pick none at random. [`ExtraFault`] has further kinds.
+/// Faults of links affect all nodes if they name none and pick none at random. [`ExtraFault`] has
+/// further kinds.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {
@@ -107,8 +108,8 @@ pub enum Fault {
         at: Duration,
         /// The nodes whose names are taken, by label.
         nodes: Vec<String>,
-        /// The other process resumes from a snapshot that was taken when the first one started: both
-        /// have the same life.
+        /// The other process resumes from a snapshot that was taken when the first one started:
+        /// both have the same life.
         #[serde(default, skip_serializing_if = "is_default")]
         snapshot: bool,
     },

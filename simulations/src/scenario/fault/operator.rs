@@ -89,7 +89,8 @@ pub struct SeedsFault {
     /// How many more nodes to pick at random, running or not.
     #[serde(default, skip_serializing_if = "is_default")]
     pub random: usize,
-    /// The seeds: addresses, as in `"10.9.9.9:7946"`, or labels, for the current addresses of nodes.
+    /// The seeds: addresses, as in `"10.9.9.9:7946"`, or labels, for the current addresses of
+    /// nodes.
     pub seeds: Vec<String>,
 }
 

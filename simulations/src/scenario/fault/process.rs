@@ -112,7 +112,8 @@ node_faults! {
     /// Clocks jump or drift. A drift ends with the fault; a jump stays.
     #[derive(Default)]
     ClockFault {
-        /// How far the wall clock jumps, in microseconds; in files a duration, as in `"-1h"`. Default 0.
+        /// How far the wall clock jumps, in microseconds; in files a duration, as in `"-1h"`.
+        /// Default 0.
         #[serde(
             default,
             rename = "jump",

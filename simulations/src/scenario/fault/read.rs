@@ -87,12 +87,14 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     })
 }
 
-/// Whether a fault of this kind and with these keys is an [`ExtraFault`]. A value that is no string has an empty text.
+/// Whether a fault of this kind and with these keys is an [`ExtraFault`]. A value that is no string
+/// has an empty text.
 pub(in crate::scenario) fn is_extra<'a>(
     kind: &str,
     text_of: impl Fn(&str) -> Option<&'a str>,
 ) -> bool {
-    // A time in `from` or `to` is a mistake for `at` or `until`, which the error of the plain fault lists.
+    // A time in `from` or `to` is a mistake for `at` or `until`, which the error of the plain fault
+    // lists.
     let has_key =
         |key| text_of(key).is_some_and(|text| crate::util::duration::parse(text).is_err());
     let kind = kind.replace([' ', '-'], "_");
@@ -111,8 +113,8 @@ fn error_of(fields: Table) -> Option<String> {
     fault(fields).err()
 }
 
-/// The problem of an invalid fault, and the field that has it, if one does. Serde loses the position of an error
-/// within a tagged enum, so each field is read by itself.
+/// The problem of an invalid fault, and the field that has it, if one does. Serde loses the
+/// position of an error within a tagged enum, so each field is read by itself.
 pub(in crate::scenario) fn problem(fields: &Table) -> Option<(Option<&str>, String)> {
     let whole = error_of(fields.clone())?;
     let alone = |key: &str| {

@@ -1,4 +1,5 @@
-//! Feeds the checkers of completeness, readmission and reconnection: with what nodes show, and with the state of hosts and network.
+//! Feeds the checkers of completeness, readmission and reconnection: with what nodes show, and with
+//! the state of hosts and network.
 
 use std::net::SocketAddr;
 
@@ -35,8 +36,9 @@ impl Simulation {
         self.links_changed();
     }
 
-    /// A step of this fault has happened. The guarantees count from the last step that changes processes or the
-    /// network, except for the steps of a partition that flaps and of brief stalls: each is one lasting fault.
+    /// A step of this fault has happened. The guarantees count from the last step that changes
+    /// processes or the network, except for the steps of a partition that flaps and of brief
+    /// stalls: each is one lasting fault.
     pub(super) fn note_fault_step(&mut self, number: usize, repeated: bool) {
         let Some(checker) = &mut self.world.checkers.completeness else { return };
         match self.world.scenario.faults.get(number) {
@@ -48,7 +50,8 @@ impl Simulation {
         }
     }
 
-    /// Samples all nodes. Also called whenever the network changes, so that no brief fault is missed.
+    /// Samples all nodes. Also called whenever the network changes, so that no brief fault is
+    /// missed.
     pub(super) fn sample_completeness(&mut self) {
         let world = &mut self.world;
         let Some(checker) = &mut world.checkers.completeness else { return };

@@ -73,7 +73,8 @@ impl Simulation {
         }
     }
 
-    /// Ends the slowness that `fault` caused. Without another such fault, processes the whole queue at once.
+    /// Ends the slowness that `fault` caused. Without another such fault, processes the whole queue
+    /// at once.
     pub(super) fn speed_up(&mut self, fault: usize, index: usize) {
         let slowness = self.world.nodes[index].slowness.take_if(|slowness| slowness.remove(fault));
         for action in slowness.into_iter().flat_map(|slowness| slowness.into_queue()) {
@@ -103,7 +104,8 @@ impl Simulation {
         None
     }
 
-    /// Copies the harm of a slow process to the ground truth. For the checkers, the fault begins with its first harm.
+    /// Copies the harm of a slow process to the ground truth. For the checkers, the fault begins
+    /// with its first harm.
     fn record_slowdown(&mut self, index: usize) {
         let Some(slowness) = &self.world.nodes[index].slowness else { return };
         let (Some(fault), slowdown) = (slowness.faults().next(), slowness.slowdown()) else {

@@ -55,7 +55,8 @@ const POOLED_ATTRIBUTES: usize = 1 << 16;
 /// [`Simulation::run`] plays a scenario to its end and checks it. For scripts there are steps: run
 /// until a moment, crash a node, cut the network, inspect an engine.
 ///
-/// The same scenario and seed give the same [`Report::trace_hash`], on any machine and in any build.
+/// The same scenario and seed give the same [`Report::trace_hash`], on any machine and in any
+/// build.
 #[derive(Debug)]
 pub struct Simulation {
     world: World,
@@ -258,7 +259,8 @@ impl Simulation {
         self.begin_leave(node, self.world.config.period * 10);
     }
 
-    /// Splits the network into these sides, and one more for all other nodes. Replaces all earlier partitions.
+    /// Splits the network into these sides, and one more for all other nodes. Replaces all earlier
+    /// partitions.
     pub fn partition(&mut self, sides: &[&[usize]]) {
         let sides: Vec<Vec<usize>> = sides.iter().map(|side| side.to_vec()).collect();
         self.set_sides(Some(Sides::new(&sides)), None);

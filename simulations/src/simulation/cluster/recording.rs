@@ -52,14 +52,16 @@ impl Simulation {
         self.world.recorder.search_tables(self.world.now, &engines.collect::<Vec<_>>());
     }
 
-    /// Follows joins, failures and leaves from node to node. For `headcount sim plot`; not part of the API.
+    /// Follows joins, failures and leaves from node to node. For `headcount sim plot`; not part of
+    /// the API.
     #[doc(hidden)]
     pub fn follow_updates(&mut self) {
         let initial_nodes = self.world.scenario.nodes;
         self.recording().follow_updates(initial_nodes);
     }
 
-    /// Up to eight of the followed updates, in the form that the page of `headcount sim plot` reads.
+    /// Up to eight of the followed updates, in the form that the page of `headcount sim plot`
+    /// reads.
     #[doc(hidden)]
     pub fn followed_updates(&self) -> impl Serialize + use<> {
         self.world.recorder.followed_updates(&self.world.ground_truth)

@@ -74,8 +74,8 @@ impl Simulation {
     }
 
     /// The report at the end of a run. If the last sample found the right members but version
-    /// vectors still differ, recent claims get two more periods to arrive. Nothing else that happens
-    /// then counts.
+    /// vectors still differ, recent claims get two more periods to arrive. Nothing else that
+    /// happens then counts.
     pub(super) fn final_report(mut self) -> Report {
         let mut convergence = self.world.checkers.convergence.clone();
         let mut report = self.report();
@@ -99,7 +99,8 @@ impl Simulation {
         report
     }
 
-    /// Views can agree without the running members that wait to rejoin, so the result of convergence names these members.
+    /// Views can agree without the running members that wait to rejoin, so the result of
+    /// convergence names these members.
     fn name_members_in_back_off(&self, checks: &mut [Check]) {
         let backs_off = |node: &&Node| node.running.as_ref().is_some_and(|it| it.backs_off);
         let labels: Vec<&str> =

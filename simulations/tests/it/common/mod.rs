@@ -28,8 +28,8 @@ pub(crate) fn events(
     simulation.events().filter(matches).copied().collect()
 }
 
-/// Whether this tier runs a shipped scenario with this many seeds. The README's tests run only the small scenarios,
-/// and CI runs all.
+/// Whether this tier runs a shipped scenario with this many seeds. The README's tests run only the
+/// small scenarios, and CI runs all.
 pub(crate) fn is_in_tier(scenario: &Scenario, seeds: usize) -> bool {
     let node_seconds = (scenario.nodes * seeds) as u64 * scenario.duration.as_secs();
     cfg!(feature = "system-tests") || node_seconds <= 2_000

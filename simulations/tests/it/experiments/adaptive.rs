@@ -13,7 +13,8 @@ fn adaptive_periods_save_traffic_on_calm_links_and_suspicions_on_bad_ones() {
     assert_eq!((fixed.suspicions, adaptive.suspicions), (0, 0));
     assert!(adaptive.bytes_per_node_s < 0.85 * fixed.bytes_per_node_s, "{adaptive:?}");
     assert!(adaptive.detected_s.is_some());
-    // Jittery links save nine tenths. Lossy links save little over half, which only many seeds show reliably.
+    // Jittery links save nine tenths. Lossy links save little over half, which only many seeds show
+    // reliably.
     let lossy = headcount_tiers::thorough().then_some((LinkQuality::Lossy, 12));
     for (links, seeds) in [(LinkQuality::Jittery, 1)].into_iter().chain(lossy) {
         let [fixed, adaptive] = Period::ALL.map(|period| {

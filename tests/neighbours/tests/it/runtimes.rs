@@ -10,7 +10,8 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::{LIMIT, builder, pair, until};
 
-/// An error is right, and so is tokio's panic in the caller. A node that has started, but does not work, is wrong.
+/// An error is right, and so is tokio's panic in the caller. A node that has started, but does not
+/// work, is wrong.
 #[test]
 fn start_fails_without_io_or_timers() -> Result<()> {
     let without_io = Builder::new_multi_thread().enable_time().build()?;

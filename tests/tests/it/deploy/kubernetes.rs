@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use crate::deploy::{check, deploy};
 
-/// The documents of a YAML file in `deploy/kubernetes`. `None` with a message if there is no tool to read it.
+/// The documents of a YAML file in `deploy/kubernetes`. `None` with a message if there is no tool
+/// to read it.
 pub(crate) fn documents(file: &str) -> Option<Vec<Value>> {
     let script = "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(sys.stdin))))";
     let text = fs::read_to_string(deploy("kubernetes").join(file)).expect("a manifest");

@@ -1,4 +1,5 @@
-//! `headcount lead` as systemd and containers run it: what kills it, and what demotes the service then.
+//! `headcount lead` as systemd and containers run it: what kills it, and what demotes the service
+//! then.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -138,7 +139,8 @@ fn a_service_is_demoted_however_systemd_ends_its_unit() {
         signal("STOP", &[lead.0.id()]);
         let rest = children(lead.0.id());
         assert!(!rest.is_empty(), "it has a guard");
-        // Kills the children first, so that the guard cannot react. A hook among them may already have exited.
+        // Kills the children first, so that the guard cannot react. A hook among them may already
+        // have exited.
         signal_all("KILL", &rest);
         signal("KILL", &[lead.0.id()]);
         lead.ended();

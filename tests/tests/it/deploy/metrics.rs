@@ -5,7 +5,8 @@ use headcount_tests::{Agent, get_as, request};
 
 use crate::deploy::{check, deploy};
 
-/// Reads OpenMetrics as strictly as its specification asks for. promtool knows only the older format.
+/// Reads OpenMetrics as strictly as its specification asks for. promtool knows only the older
+/// format.
 const OPENMETRICS_PARSER: &str = "\
 import sys
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse

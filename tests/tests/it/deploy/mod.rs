@@ -22,8 +22,8 @@ fn deploy(path: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy")).join(path)
 }
 
-/// What a tool prints for these arguments and this standard input. `None` with a message if the tool, or a
-/// Python module that it needs, is missing. Panics if it finds a fault.
+/// What a tool prints for these arguments and this standard input. `None` with a message if the
+/// tool, or a Python module that it needs, is missing. Panics if it finds a fault.
 pub(crate) fn check(tool: &str, arguments: &[&str], input: &str) -> Option<String> {
     let mut command = Command::new(tool);
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());

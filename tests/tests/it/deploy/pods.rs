@@ -11,7 +11,8 @@ use tempfile::TempDir;
 
 use crate::deploy::kubernetes::documents;
 
-/// What the pods of a Kubernetes cluster share: the secret, and the addresses of the name `headcount`.
+/// What the pods of a Kubernetes cluster share: the secret, and the addresses of the name
+/// `headcount`.
 struct Cluster {
     files: TempDir,
 }

@@ -57,7 +57,8 @@ impl Cluster {
         self.members.insert(number, member);
     }
 
-    /// Sends a signal to an agent, and waits for its end. Returns whether it exited without an error.
+    /// Sends a signal to an agent, and waits for its end. Returns whether it exited without an
+    /// error.
     pub(super) fn stop(&mut self, number: usize, signal: &str) -> bool {
         let mut member = self.members.remove(&number).expect("it runs");
         member.agent.signal(signal);
@@ -103,7 +104,8 @@ impl Cluster {
         self.await_at(hosts, names(of), |member| member.names(status));
     }
 
-    /// Waits until all running agents show each other as alive. From then on every failure is false.
+    /// Waits until all running agents show each other as alive. From then on every failure is
+    /// false.
     pub(super) fn await_one_cluster(&mut self) {
         let all = self.running();
         self.await_status(&all, "alive", &all);
@@ -114,7 +116,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until `doctor` names the problems of the row and their cause at each of these hosts, and no others.
+    /// Waits until `doctor` names the problems of the row and their cause at each of these hosts,
+    /// and no others.
     pub(super) fn await_diagnosis(&self, hosts: &[usize]) {
         let Row { problems, cause, .. } = self.row;
         let expected: BTreeSet<String> = problems.iter().map(|&kind| kind.to_owned()).collect();

@@ -90,7 +90,8 @@ fn run(row: &'static Row) -> Result<(), String> {
     })
 }
 
-/// The rows mostly wait, so they are threads of one test and do not queue for the threads of the test runner.
+/// The rows mostly wait, so they are threads of one test and do not queue for the threads of the
+/// test runner.
 #[test]
 fn a_cluster_works_on_every_network() {
     if Command::new("haproxy").arg("-v").output().is_err() {

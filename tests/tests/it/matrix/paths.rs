@@ -7,7 +7,8 @@ use std::time::Duration;
 use headcount_tests::eventually;
 use headcount_tests::networks::{HOSTS, Site};
 
-/// What has not arrived after this time is lost. It allows for a repeated ARP or neighbour solicitation.
+/// What has not arrived after this time is lost. It allows for a repeated ARP or neighbour
+/// solicitation.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Describes the path from host 2 to the advertised address of host 1.

@@ -115,7 +115,8 @@ fn rest(cluster: &mut Cluster) {
     // Long enough for every pending suspicion to be confirmed or refuted.
     std::thread::sleep(DETECTION_TIME * 2);
     cluster.await_status(&ALL, "alive", &ALL);
-    // A value that could not spread ended with its writer, so those problems may or may not have cleared.
+    // A value that could not spread ended with its writer, so those problems may or may not have
+    // cleared.
     if cluster.row.carries_large_values {
         cluster.await_diagnosis(&ALL);
     }

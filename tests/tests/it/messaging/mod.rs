@@ -89,7 +89,8 @@ impl Site {
         node
     }
 
-    /// The program with these words, separated by spaces, and with this shell script as its command, if any.
+    /// The program with these words, separated by spaces, and with this shell script as its
+    /// command, if any.
     fn command(&self, agent: &str, words: &str, script: &str) -> Command {
         let mut command = Command::new(program());
         command

@@ -50,7 +50,8 @@ impl Clients {
 
     pub(super) fn reach_the_primary(&self, group: &Group) {
         for query in &self.0 {
-            // Three queries in a row, because a round-robin proxy would also reach the primary with one of them.
+            // Three queries in a row, because a round-robin proxy would also reach the primary with
+            // one of them.
             let script = format!("{SHELL}{query}; {query}; {query}");
             until(&format!("{query} reaches the primary"), || {
                 group.attempt(CLIENT, &script).as_deref() == Ok("f\nf\nf")

@@ -1,5 +1,5 @@
-//! A standby that starts during a transaction with more than 64 subtransactions accepts no connections until the
-//! transaction ends.
+//! A standby that starts during a transaction with more than 64 subtransactions accepts no
+//! connections until the transaction ends.
 
 use super::group::{Group, others, until, with_hosts};
 use super::steps::{await_row, stop_sender};
@@ -13,7 +13,8 @@ fn standbys_that_accept_no_connections_follow_and_lead() {
     });
 }
 
-/// Leaves such a transaction open, and makes every server start from a checkpoint within it. Returns the primary.
+/// Leaves such a transaction open, and makes every server start from a checkpoint within it.
+/// Returns the primary.
 fn overflow_the_snapshots(group: &Group) -> usize {
     let primary = group.await_replicas();
     let transaction = "do 'begin for i in 1..100 loop

@@ -33,7 +33,8 @@ fn a_failover_needs_no_ordinary_session() {
 
 const TARGET: &str = "recovery_target_time = '2024-05-01 12:00:00+00'";
 
-/// Kills the primary's server, which is quicker than the loss of its host. Returns the next primary.
+/// Kills the primary's server, which is quicker than the loss of its host. Returns the next
+/// primary.
 fn crash(group: &Group, primary: usize, row: &str) -> usize {
     group.run(primary, "kill -KILL $(head -n 1 $DATA/postmaster.pid)");
     group.write(row)

@@ -61,7 +61,8 @@ fn the_last_segment_of_a_timeline_is_sent_from_the_file_of_the_next() {
     }
 }
 
-/// Reads this text as postgres.conf. Returns the warnings and some settings, or the error and the exit status.
+/// Reads this text as postgres.conf. Returns the warnings and some settings, or the error and the
+/// exit status.
 fn read_config(text: &str) -> String {
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, text).expect("a file");

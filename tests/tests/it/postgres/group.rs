@@ -62,7 +62,8 @@ pub(super) fn until(what: &str, mut done: impl FnMut() -> bool) {
     });
 }
 
-/// The folder and the major version of the server: that in `HEADCOUNT_POSTGRES`, or Debian's newest.
+/// The folder and the major version of the server: that in `HEADCOUNT_POSTGRES`, or Debian's
+/// newest.
 fn installation() -> Option<(PathBuf, u32)> {
     let Some(folder) = std::env::var_os("HEADCOUNT_POSTGRES").map(PathBuf::from) else {
         let debian = |version| (PathBuf::from(format!("/usr/lib/postgresql/{version}")), version);
@@ -293,7 +294,8 @@ impl Group {
         primary
     }
 
-    /// Asserts that `host` has reported its WAL position, and does not become the leader without `absent`.
+    /// Asserts that `host` has reported its WAL position, and does not become the leader without
+    /// `absent`.
     pub(super) fn assert_waits(&self, host: usize, absent: usize, lease: Duration) {
         until("the group says whom it waits for", || {
             let view = self.view(host);

@@ -12,7 +12,8 @@ fn an_asynchronous_switchover_loses_no_row() {
         group.attempt(0, &guide("resign")).expect_err("pg2 lacks a row");
         assert!(group.has(group.write("refused"), "not sent"));
 
-        // If the command has not seen the lag yet, the primary stops with its senders, and is elected again.
+        // If the command has not seen the lag yet, the primary stops with its senders, and is
+        // elected again.
         group.run(0, &format!("kill -CONT {senders} || true"));
         assert_eq!(group.await_replicas(), 0);
         group.run(0, &guide("resign"));

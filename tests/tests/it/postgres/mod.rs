@@ -1,4 +1,5 @@
-//! Follows docs/postgres.md on three hosts, with Debian's PostgreSQL or the one in `HEADCOUNT_POSTGRES`.
+//! Follows docs/postgres.md on three hosts, with Debian's PostgreSQL or the one in
+//! `HEADCOUNT_POSTGRES`.
 
 #[cfg(feature = "system-tests")]
 mod clients;

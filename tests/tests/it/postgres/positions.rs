@@ -15,7 +15,8 @@ fn a_false_position_wins_no_election() {
     });
 }
 
-/// Stops all servers except a replica that lacks `row`, and calls `tamper` on that replica. The row must survive.
+/// Stops all servers except a replica that lacks `row`, and calls `tamper` on that replica. The row
+/// must survive.
 fn tamper_with_the_last_host(group: &mut Group, row: &str, tamper: impl FnOnce(&Group, usize)) {
     let [primary, ahead, behind] = write_past_a_replica(group, row);
     group.run(ahead, STOP);

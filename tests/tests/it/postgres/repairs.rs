@@ -5,7 +5,8 @@ use super::steps::{START, STOP, await_row, configure};
 
 const MAY_ARCHIVE: &str = "/usr/local/bin/headcount-postgres may-archive";
 
-/// Until the host is killed, this program of PostgreSQL never returns to its caller. So the kill cannot come too late.
+/// Until the host is killed, this program of PostgreSQL never returns to its caller. So the kill
+/// cannot come too late.
 fn hold(group: &Group, host: usize, program: &str) {
     let script = format!(
         r#"cp $BIN/{program} /run/real

@@ -51,7 +51,8 @@ pub(super) fn stop_sender(group: &Group, primary: usize, replica: usize) -> Stri
     id
 }
 
-/// Writes a row that one replica lacks. Returns the primary, the replica with the row, and the replica without it.
+/// Writes a row that one replica lacks. Returns the primary, the replica with the row, and the
+/// replica without it.
 pub(super) fn write_past_a_replica(group: &Group, row: &str) -> [usize; 3] {
     let primary = group.await_replicas();
     let [ahead, behind] = others(primary);

@@ -55,7 +55,8 @@ fn doctor_reports_what_would_spoil_a_failover() {
     });
 }
 
-/// Waits until `doctor` on the primary has all these words, repairs the group, and waits until it has none.
+/// Waits until `doctor` on the primary has all these words, repairs the group, and waits until it
+/// has none.
 fn expect_report(group: &Group, words: &[&str], repair: impl FnOnce()) {
     until(&format!("doctor reports {words:?}"), || {
         let said = doctor(group, 0);

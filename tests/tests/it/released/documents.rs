@@ -40,7 +40,8 @@ fn fields(subject: &str, schema: &Value, surface: &mut Surface) {
     }
     let required: Vec<&str> =
         schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-    // Only request schemas refuse unknown fields. A request may accept more values than it did in a release.
+    // Only request schemas refuse unknown fields. A request may accept more values than it did in a
+    // release.
     let is_request = schema["additionalProperties"] == false;
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         let (mark, kind) = match required.contains(&name.as_str()) {
@@ -108,8 +109,8 @@ pub(super) fn shape(subject: &str, path: &str, value: &Value, surface: &mut Surf
     let kind = match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                // `sim run` has the names of all metrics, and `sim compare` objects by these names. `met`
-                // counts what happened.
+                // `sim run` has the names of all metrics, and `sim compare` objects by these names.
+                // `met` counts what happened.
                 let is_any = path == ".metrics" && value.is_object() || path.starts_with(".met.");
                 let name = if is_any || path == ".met" { "*" } else { name };
                 shape(subject, &format!("{path}.{name}"), value, surface);
@@ -153,8 +154,8 @@ fn the_api_has_the_same_routes_and_fields() {
     assert_none("clients use these, and they are gone or renamed", released.without(&now));
 }
 
-/// The fields of the release that are gone, renamed or of another type. A field that is null now, or was null
-/// in the release, shows no type.
+/// The fields of the release that are gone, renamed or of another type. A field that is null now,
+/// or was null in the release, shows no type.
 fn missing<'a>(
     released: &'a Surface,
     now: &'a Surface,

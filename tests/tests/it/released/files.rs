@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use super::{Surface, folder};
 
-/// The token of the last leader. It was granted by voters whose clocks were fifty years ahead, so that only a
-/// voter that reads their logs grants a larger one.
+/// The token of the last leader. It was granted by voters whose clocks were fifty years ahead, so
+/// that only a voter that reads their logs grants a larger one.
 const LAST_TOKEN: u64 = 3_374_693_110_282;
 
 /// The members of the released cluster, started again with its files.
@@ -22,7 +22,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts r1 with the configuration as a file, r2 with the same as environment variables, and r3 with flags.
+    /// Starts r1 with the configuration as a file, r2 with the same as environment variables, and
+    /// r3 with flags.
     pub(super) fn start() -> Cluster {
         let root = unpack("files/arbiters.tar.gz");
         let options = options();
@@ -67,8 +68,8 @@ fn unpack(archive: &str) -> TempDir {
     root
 }
 
-/// The keys and values of the configuration, as variables have them. It has every key, except `expected_size`,
-/// which excludes `voter`.
+/// The keys and values of the configuration, as variables have them. It has every key, except
+/// `expected_size`, which excludes `voter`.
 fn options() -> Vec<(String, String)> {
     let text = fs::read_to_string(folder().join("files/agent.toml")).expect("a file");
     let pairs = text.lines().filter_map(|line| line.split_once(" = "));

@@ -16,8 +16,8 @@ use std::fmt;
 use std::fs;
 use std::path::PathBuf;
 
-/// What others rely on: items, such as flags, by their subject, such as a command. Neither has a colon
-/// followed by a blank, and items have no blanks.
+/// What others rely on: items, such as flags, by their subject, such as a command. Neither has a
+/// colon followed by a blank, and items have no blanks.
 #[derive(Clone, Debug, Default)]
 struct Surface(BTreeMap<String, BTreeSet<String>>);
 

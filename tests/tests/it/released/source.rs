@@ -20,8 +20,8 @@ struct Libraries {
     names: Surface,
     /// The types of functions, constants and aliases, and the parameters of generic types.
     signatures: Surface,
-    /// Structs that others may construct, enums and variants that they may match without a wildcard, and
-    /// traits that they may implement. One more part breaks them.
+    /// Structs that others may construct, enums and variants that they may match without a
+    /// wildcard, and traits that they may implement. One more part breaks them.
     whole: Surface,
     /// Types that no program sees.
     hidden: BTreeSet<String>,

@@ -1,7 +1,8 @@
-//! Writes Rust types in one form, so that moving a type or changing an import is not taken for a break.
+//! Writes Rust types in one form, so that moving a type or changing an import is not taken for a
+//! break.
 //!
-//! A type of this workspace has its bare name, and any other its full path. Parameters have no names. A `_`
-//! stands for the blank between two words.
+//! A type of this workspace has its bare name, and any other its full path. Parameters have no
+//! names. A `_` stands for the blank between two words.
 
 use std::collections::BTreeMap;
 

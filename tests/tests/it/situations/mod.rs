@@ -1,11 +1,12 @@
-//! What the inspection tools say in situations whose truth is known. A new situation is one row of the table.
+//! What the inspection tools say in situations whose truth is known. A new situation is one row of
+//! the table.
 //!
-//! A row has the steps that make the situation (see [`Scene::run`]), and what each tool must say at some members. The
-//! digits 1 to 5 stand for the members a1 to a5, and `o` for the operator's host.
+//! A row has the steps that make the situation (see [`Scene::run`]), and what each tool must say at
+//! some members. The digits 1 to 5 stand for the members a1 to a5, and `o` for the operator's host.
 //!
-//! A demand names a tool, optionally with `@agent` or `@node`, and then has terms. `path=value` needs such a field in
-//! the JSON, where `*` is any value and `|` separates alternatives. `!` negates a term. For each tool and source, the
-//! last demand counts.
+//! A demand names a tool, optionally with `@agent` or `@node`, and then has terms. `path=value`
+//! needs such a field in the JSON, where `*` is any value and `|` separates alternatives. `!`
+//! negates a term. For each tool and source, the last demand counts.
 
 mod scene;
 mod tools;

@@ -88,7 +88,8 @@ impl Scene {
         }
         if members.contains(seed) {
             self.run_at(seed, &["wait", "--converged", "--members", &members.len().to_string()]);
-            // Until then, the members have not checked each other's ports, and cannot tell a crash from silence.
+            // Until then, the members have not checked each other's ports, and cannot tell a crash
+            // from silence.
             Agent::await_probes(std::slice::from_ref(&self.agents[&seed]), 10);
         }
     }

@@ -1,6 +1,7 @@
 //! A running cluster of each release is upgraded and rolled back, one agent after the other.
 //!
-//! `tests/released/build` builds the binaries of the releases. The test in this file needs only the newest release.
+//! `tests/released/build` builds the binaries of the releases. The test in this file needs only the
+//! newest release.
 
 #[cfg(feature = "release-tests")]
 mod older_releases;
@@ -173,8 +174,8 @@ fn no_false_failure(agent: &Agent) {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-/// The binary of a release: the path in `HEADCOUNT_OLDER` that contains its commit, or the one in the cache.
-/// Without either, reports that the test is skipped.
+/// The binary of a release: the path in `HEADCOUNT_OLDER` that contains its commit, or the one in
+/// the cache. Without either, reports that the test is skipped.
 pub(crate) fn older(release: &str) -> Option<PathBuf> {
     let (_, commit) = RELEASES.into_iter().find(|it| it.0 == release).expect("a release");
     let named = std::env::var("HEADCOUNT_OLDER").unwrap_or_default();
@@ -197,7 +198,8 @@ fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> C
     // A build may take long.
     let present = program();
     let version = Command::new(older).arg("-V").output().expect("the program runs").stdout;
-    // Releases up to 0.1.2 all print 0.1.0. They report neither their release nor whether they have caught up.
+    // Releases up to 0.1.2 all print 0.1.0. They report neither their release nor whether they have
+    // caught up.
     let version = String::from_utf8(version).expect("text");
     let release = version.trim().strip_prefix("headcount ").filter(|it| *it != "0.1.0");
     let mut cluster = Cluster::start(older, port);

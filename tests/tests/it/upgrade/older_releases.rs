@@ -114,7 +114,8 @@ async fn stop_together(state: &Path) {
     let mut cluster = headcount::testing::Cluster::new(1);
     let a = cluster.add("a", |builder| builder.state_file(state)).await;
     let b = cluster.add("b", |builder| builder).await;
-    // The generations of this cluster lie in 2030, and older releases take a generation for the time.
+    // The generations of this cluster lie in 2030, and older releases take a generation for the
+    // time.
     let decade = Duration::from_secs(10 * 365 * 86_400);
     a.evict("stranger", decade, "").await.expect("a ban");
     tokio::time::sleep(time).await;

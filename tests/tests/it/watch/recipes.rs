@@ -1,5 +1,5 @@
-//! The recipes of docs/watch.md as they are printed, under a steady load: a first boot, a rolling deploy, and a killed
-//! service. Once the backends serve, no request may fail.
+//! The recipes of docs/watch.md as they are printed, under a steady load: a first boot, a rolling
+//! deploy, and a killed service. Once the backends serve, no request may fail.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream, UdpSocket};
@@ -153,7 +153,8 @@ fn run(test: &str, server: &str, recipe: &Recipe) {
                 })
             });
         };
-        // One answer does not end the first boot: after a reload, the workers with the placeholder still run briefly.
+        // One answer does not end the first boot: after a reload, the workers with the placeholder
+        // still run briefly.
         wait_until_served_by(&["w1", "w2", "w3"]);
         let during_boot = answers().len();
         for (host, (_, ip)) in backends.iter().zip(&HOSTS[1..]) {

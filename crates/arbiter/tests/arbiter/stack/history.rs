@@ -27,8 +27,8 @@ where
         History(Arc::default())
     }
 
-    /// Begins an operation that may take effect at any later time, even if it never ends. Pass `None` for one that
-    /// counts only if it ends.
+    /// Begins an operation that may take effect at any later time, even if it never ends. Pass
+    /// `None` for one that counts only if it ends.
     pub(super) fn begin(&self, operation: Option<S::Op>) -> usize {
         let mut events = self.0.lock().unwrap();
         events.push(Event::Begin(operation));
@@ -45,7 +45,8 @@ where
     pub(super) fn check(&self, initial: S, context: &str) -> usize {
         let (events, mut lines) = (self.0.lock().unwrap(), vec![format!("at first {initial:?}")]);
         let mut tester = LinearizabilityTester::new(initial);
-        // Each of stateright's threads has one operation at a time. Reusing them keeps its search small.
+        // Each of stateright's threads has one operation at a time. Reusing them keeps its search
+        // small.
         let mut threads: Vec<Option<usize>> = Vec::new();
         for (index, event) in events.iter().enumerate() {
             match event {

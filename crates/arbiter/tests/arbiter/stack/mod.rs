@@ -1,8 +1,9 @@
-//! The whole stack under random faults: nodes, voters with their logs on disk, and campaigns. Time is virtual.
+//! The whole stack under random faults: nodes, voters with their logs on disk, and campaigns. Time
+//! is virtual.
 //!
-//! Each round has faults, then a calm phase in which a new leader must appear, then a check of its history for
-//! linearizability. The seed determines the faults and the requests. It does not determine openraft's election
-//! timeouts, so a failure may need a few runs of its seed.
+//! Each round has faults, then a calm phase in which a new leader must appear, then a check of its
+//! history for linearizability. The seed determines the faults and the requests. It does not
+//! determine openraft's election timeouts, so a failure may need a few runs of its seed.
 
 mod history;
 
@@ -198,7 +199,8 @@ impl World {
         }
     }
 
-    /// Ends at its first failure, because each write with an unknown outcome multiplies the work of the check.
+    /// Ends at its first failure, because each write with an unknown outcome multiplies the work of
+    /// the check.
     async fn writer(&self, round: &Round) {
         while self.is_busy.get() {
             let value = self.last_written.get() + 1;

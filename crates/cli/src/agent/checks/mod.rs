@@ -1,4 +1,5 @@
-//! Service checks: their settings, and how the results of single attempts become the state of a check.
+//! Service checks: their settings, and how the results of single attempts become the state of a
+//! check.
 
 mod header;
 mod probe;
@@ -88,7 +89,8 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
-    /// A check that is presumed to pass keeps its member in service until its first attempt, and passes if that succeeds.
+    /// A check that is presumed to pass keeps its member in service until its first attempt, and
+    /// passes if that succeeds.
     pub(crate) fn new(is_presumed_passing: bool) -> Attempts {
         Attempts { is_presumed_passing, ..Attempts::default() }
     }
@@ -109,7 +111,8 @@ impl Attempts {
                 if was_presumed || self.successes >= settings.success_threshold {
                     self.state = CheckState::Passing;
                 }
-                // A pending check keeps its failures. Otherwise a flapping service would never be reported.
+                // A pending check keeps its failures. Otherwise a flapping service would never be
+                // reported.
                 if self.state == CheckState::Passing {
                     (self.failures, self.error) = (0, None);
                 }
@@ -143,7 +146,8 @@ impl Attempts {
 mod tests {
     use super::*;
 
-    /// The state after each attempt, with thresholds of two successes and three failures. `|` ends a drain.
+    /// The state after each attempt, with thresholds of two successes and three failures. `|` ends
+    /// a drain.
     fn states(results: &str) -> String {
         let settings = Settings { success_threshold: 2, ..Settings::default() };
         let mut attempts = Attempts::default();

@@ -1,8 +1,8 @@
 //! One attempt of a service check.
 //!
-//! An HTTP attempt sends a GET request. The headers of the reply (up to 300 KiB) and the first 10 KiB of its body must
-//! arrive within the timeout. A configured header replaces the default header of that name, and `user:password@` in the
-//! URL is sent as basic authentication.
+//! An HTTP attempt sends a GET request. The headers of the reply (up to 300 KiB) and the first
+//! 10 KiB of its body must arrive within the timeout. A configured header replaces the default
+//! header of that name, and `user:password@` in the URL is sent as basic authentication.
 
 use std::future::pending;
 
@@ -22,17 +22,20 @@ use super::{Header, Settings};
 const BUFFER_BYTES: usize = 300 << 10;
 const HEADERS_MAX: usize = 1_000;
 
-/// This much of a body is read and discarded, so that the service does not see its connection reset.
+/// This much of a body is read and discarded, so that the service does not see its connection
+/// reset.
 const BODY_BYTES_MAX: usize = 10 << 10;
 
-/// Makes one attempt over a new connection. The error quotes nothing from the request or the reply but its status.
+/// Makes one attempt over a new connection. The error quotes nothing from the request or the reply
+/// but its status.
 pub(crate) async fn probe(target: &Target, settings: &Settings) -> Result<(), String> {
     let Settings { timeout, headers, .. } = settings;
     let mut bad_status = None;
     let attempt = async {
         let stream = TcpStream::connect(&target.address).await;
         let stream = stream.map_err(|error| format!("cannot connect: {error}"))?;
-        // If nothing listens on a local port, the kernel may choose it as the source port, and connect it to itself.
+        // If nothing listens on a local port, the kernel may choose it as the source port, and
+        // connect it to itself.
         if stream.local_addr().is_ok_and(|local| stream.peer_addr().is_ok_and(|peer| peer == local))
         {
             return Err("cannot connect: nothing listens there".to_owned());
@@ -49,7 +52,8 @@ pub(crate) async fn probe(target: &Target, settings: &Settings) -> Result<(), St
     }
 }
 
-/// Sets `bad_status` before it reads the body, so that the status is known even if the body never arrives.
+/// Sets `bad_status` before it reads the body, so that the status is known even if the body never
+/// arrives.
 async fn get(
     mut stream: TcpStream,
     target: &HttpTarget,
@@ -100,14 +104,16 @@ async fn get(
         Ok(())
     };
 
-    // Some services answer without waiting for the request. hyper refuses bytes that arrive before it has written.
+    // Some services answer without waiting for the request. hyper refuses bytes that arrive before
+    // it has written.
     let relay = async {
         let mut relay_end = BufReader::new(relay_end);
         let _ = relay_end.fill_buf().await;
         let _ = copy_bidirectional(&mut relay_end, &mut stream).await;
     };
 
-    // Not a task of its own, so that the timeout closes the connection. The exchange reports its errors too.
+    // Not a task of its own, so that the timeout closes the connection. The exchange reports its
+    // errors too.
     let transfer = async {
         let _ = tokio::join!(connection, relay);
         pending().await

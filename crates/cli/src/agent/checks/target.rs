@@ -46,7 +46,8 @@ impl Target {
             _ => return Err(not_a_url()),
         };
 
-        // An unescaped `/` in a password would turn the credentials into the host and path, which are shown.
+        // An unescaped `/` in a password would turn the credentials into the host and path, which
+        // are shown.
         if text.matches('@').count() != authority.as_str().matches('@').count() {
             return Err("has an @ after its host; write %40 for it, and percent-encode passwords"
                 .to_owned());

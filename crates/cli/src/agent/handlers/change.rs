@@ -62,8 +62,8 @@ pub(super) async fn serving(State(app): State<Arc<App>>) -> Result<Json<ServingV
 
 /// Sets whether this member takes work, for example before and after maintenance
 ///
-/// The answer is the state that results. It differs from the request during a persistent drain, and while a service
-/// check does not pass.
+/// The answer is the state that results. It differs from the request during a persistent drain, and
+/// while a service check does not pass.
 #[utoipa::path(
     put,
     path = "/v1/serving",

@@ -36,7 +36,8 @@ pub(super) struct RawBytes(Vec<u8>);
 
 /// A router that can describe its routes.
 ///
-/// The document takes megabytes while it is built, and few agents are asked for it. So each answer builds its own.
+/// The document takes megabytes while it is built, and few agents are asked for it. So each answer
+/// builds its own.
 pub(crate) struct Routes<S = ()> {
     router: Router<S>,
     descriptions: Vec<Box<dyn Fn() -> Description + Send + Sync>>,

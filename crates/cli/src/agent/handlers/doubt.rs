@@ -15,7 +15,8 @@ use crate::api::DOUBT_HEADER;
 /// The paths of the key-value store begin with these.
 const STORE_PATHS: [&str; 2] = ["/v1/state", "/v1/map"];
 
-/// Together fewer than a listener's connections, so that waiting requests keep no renewal of a session or a lease out.
+/// Together fewer than a listener's connections, so that waiting requests keep no renewal of a
+/// session or a lease out.
 const READERS_MAX: usize = 256;
 const WRITERS_MAX: usize = 128;
 
@@ -39,7 +40,8 @@ impl App {
         }
     }
 
-    /// A conditional write that cannot wait is refused, because it could replace the cluster's value.
+    /// A conditional write that cannot wait is refused, because it could replace the cluster's
+    /// value.
     pub(super) async fn first_sync_for_write(&self) -> Result<(), Refusal> {
         let _place = self.store_waiters.writers.try_acquire().map_err(|_| {
             Refusal::unavailable(format!(

@@ -26,8 +26,9 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// For a text that ends with "; remedy", as the released error types of the libraries do. Names and values stand
-    /// before the remedy, and may contain anything. If the two parts are known, use [`Refusal::explained`].
+    /// For a text that ends with "; remedy", as the released error types of the libraries do. Names
+    /// and values stand before the remedy, and may contain anything. If the two parts are known,
+    /// use [`Refusal::explained`].
     pub(crate) fn new(status: StatusCode, code: Code, text: impl ToString) -> Refusal {
         let text = text.to_string();
         let (message, remedy) = match text.rsplit_once("; ") {
@@ -120,7 +121,8 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
     }
 }
 
-/// Parses a JSON object. Without the first step an array would do as well: its elements count as the fields.
+/// Parses a JSON object. Without the first step an array would do as well: its elements count as
+/// the fields.
 pub(crate) fn object<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
     let fields = serde_json::from_slice::<Map<String, Value>>(body);
@@ -160,9 +162,9 @@ pub(crate) async fn as_json(response: Response) -> Response {
     response
 }
 
-/// Refuses requests of web pages that may change something. Browsers add an `Origin` header to them, and no page
-/// may control the agent, even if its visitor can reach this address. Pages of other hosts cannot read answers to
-/// GET requests.
+/// Refuses requests of web pages that may change something. Browsers add an `Origin` header to
+/// them, and no page may control the agent, even if its visitor can reach this address. Pages of
+/// other hosts cannot read answers to GET requests.
 pub(super) async fn refuse_web_pages(request: Request, next: Next) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     if reads || !request.headers().contains_key(ORIGIN) {

@@ -1,8 +1,9 @@
 //! `GET /v1/events`: what happens, as server-sent events.
 //!
-//! The snapshot and the events give a client the member list. The event `missing` adds a member that had failed before
-//! this agent learned of it. A failed member stays listed for `--missing-ttl`, whether that ends before or after the
-//! event `forgotten`. Only the event `removed` ends the listing.
+//! The snapshot and the events give a client the member list. The event `missing` adds a member
+//! that had failed before this agent learned of it. A failed member stays listed for
+//! `--missing-ttl`, whether that ends before or after the event `forgotten`. Only the event
+//! `removed` ends the listing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +86,8 @@ impl Source for NodeEvents {
     }
 }
 
-/// Records changes until the node stops. Each becomes a document once, whatever the number of readers.
+/// Records changes until the node stops. Each becomes a document once, whatever the number of
+/// readers.
 async fn record(node: Node, events: Events, changes: watch::Sender<Changes<Change>>) {
     let mut leaders = LeaderChanges::new(&node);
     // Each call of `next` reads the keys of all members, so an event must not interrupt it.

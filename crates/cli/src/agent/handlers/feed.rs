@@ -19,7 +19,8 @@ use super::pieces::{self, Pieces};
 /// Number of changes from which a reader can resume. A slower reader gets a snapshot instead.
 pub(super) const CHANGES_KEPT: usize = 1_024;
 
-/// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is still running.
+/// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is
+/// still running.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Turns off nginx's response buffering, which would delay events.
@@ -34,7 +35,8 @@ pub(super) struct Feed<C> {
 
 /// The last changes. Each has a number.
 pub(super) struct Changes<C> {
-    /// Start of the recording in Unix milliseconds. Part of the ids of events, because numbers start anew.
+    /// Start of the recording in Unix milliseconds. Part of the ids of events, because numbers
+    /// start anew.
     since_ms: u64,
     /// Number of the first change in `kept`.
     first: u64,
@@ -51,7 +53,8 @@ impl EventId {
         pieces::whole(format!("id: {}\n{name}data: {json}\n\n", self.0))
     }
 
-    /// The data is a JSON object that begins with `start`, and whose last field is the array of `items`.
+    /// The data is a JSON object that begins with `start`, and whose last field is the array of
+    /// `items`.
     pub(super) fn with_array<T: Serialize>(
         self,
         start: &str,

@@ -16,7 +16,8 @@ use crate::agent::warnings;
 use crate::api::groups::{GroupView, ReportRequest, check_rule};
 use crate::api::leaders::check_lease;
 
-/// Enough for a report with the longest names and warnings, and for an order with the longest value.
+/// Enough for a report with the longest names and warnings, and for an order with the longest
+/// value.
 const REQUEST_BYTES: usize = 32 << 10;
 
 pub(super) fn routes() -> Routes<Arc<App>> {

@@ -27,7 +27,8 @@ const CHECK_VOTERS: &str = "check that most voters run and reach each other, and
 impl LeaderView {
     fn new(node: &Node, leader: Leader) -> LeaderView {
         let mut followers = match GroupView::of(node, &leader.group) {
-            // These candidates request the lease only in their turn, so the group's status lists them.
+            // These candidates request the lease only in their turn, so the group's status lists
+            // them.
             Some(GroupView { members, paused, .. }) => {
                 members.into_iter().filter(|it| it.stands || paused).map(|it| it.member).collect()
             }

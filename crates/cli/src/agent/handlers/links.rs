@@ -141,7 +141,8 @@ pub(crate) async fn ask(asker: &dyn Asker, view: &View) -> LinksView {
     LinksView { node: view.node.clone(), live: view.live, age_s: 0.0, reports, silent, summary }
 }
 
-/// The names of the members in the matrix: first those that are down, beginning with the latest failure.
+/// The names of the members in the matrix: first those that are down, beginning with the latest
+/// failure.
 fn shown(view: &View) -> Vec<&str> {
     let key = |member: &MemberView| {
         let state = MemberState::of(member);
@@ -150,7 +151,8 @@ fn shown(view: &View) -> Vec<&str> {
     let mut shown: Vec<_> = view.members.iter().map(|it| (key(it), &*it.name)).collect();
     shown.retain(|((state, _), _)| *state != MemberState::Left);
     shown.sort_unstable();
-    // Members that are down rarely answer, so up to half of the matrix is reserved for live members.
+    // Members that are down rarely answer, so up to half of the matrix is reserved for live
+    // members.
     let down = shown.iter().filter(|((state, _), _)| !state.is_live()).count();
     let down_max = MEMBERS_MAX - view.live.min(MEMBERS_MAX / 2);
     shown.drain(down.min(down_max)..down);
@@ -161,7 +163,8 @@ fn shown(view: &View) -> Vec<&str> {
     shown.into_iter().take(MEMBERS_MAX).map(|(_, name)| name).collect()
 }
 
-/// The members that the holder of `answer` cannot reach. An answer to an agent omits this, but gossip has some of them.
+/// The members that the holder of `answer` cannot reach. An answer to an agent omits this, but
+/// gossip has some of them.
 fn unreachable_from<'a>(answer: &'a RemoteDocument, view: &'a View) -> BTreeSet<&'a str> {
     let reported = view.members.iter().filter(|member| match answer.node == view.node {
         true => is_unreachable(member, view),

@@ -32,8 +32,8 @@ const RECORDED_MAX: usize = 64;
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 struct ListQuery {
-    /// How long entries live after their last write, such as `5d`. Default: for ever. Maps with different lifetimes
-    /// are different maps.
+    /// How long entries live after their last write, such as `5d`. Default: for ever. Maps with
+    /// different lifetimes are different maps.
     #[param(required = false, value_type = String)]
     lifetime: Option<String>,
     /// Only keys that begin with this.
@@ -57,8 +57,8 @@ struct WriteQuery {
     /// The lifetime of the map's entries.
     #[param(required = false, value_type = String)]
     lifetime: Option<String>,
-    /// The time of the write, in UTC as `2026-12-21T08:30:00Z` or in Unix milliseconds. Default: now. If another write
-    /// is later, nothing changes, and the answer is 409.
+    /// The time of the write, in UTC as `2026-12-21T08:30:00Z` or in Unix milliseconds. Default:
+    /// now. If another write is later, nothing changes, and the answer is 409.
     #[param(required = false, value_type = String)]
     written: Option<String>,
 }

@@ -1,4 +1,5 @@
-//! The handlers of the HTTP API. Its OpenAPI document is generated from this code; `docs/http.md` explains it.
+//! The handlers of the HTTP API. Its OpenAPI document is generated from this code; `docs/http.md`
+//! explains it.
 
 mod change;
 mod checks;
@@ -44,7 +45,8 @@ use feed::Feed;
 /// At most this many clients read streams of events, so that others can still ask.
 const READERS_MAX: usize = 256;
 
-/// A request for the view waits this many milliseconds for a stalled node, and looks again after each wait.
+/// A request for the view waits this many milliseconds for a stalled node, and looks again after
+/// each wait.
 const CATCH_UP_MS: [u64; 4] = [10, 40, 150, 300];
 
 /// What the handlers share.
@@ -95,13 +97,15 @@ impl App {
         }
     }
 
-    /// Takes a snapshot of the store for a list. That locks the store, so requests take turns with the protocol.
+    /// Takes a snapshot of the store for a list. That locks the store, so requests take turns with
+    /// the protocol.
     async fn store_snapshot<T>(&self, take: impl FnOnce() -> T) -> T {
         self.first_sync().await;
         self.store_turns.take(take).await
     }
 
-    /// The graceful leave, after a signal and after a request. Returns the number of peers that acknowledged it.
+    /// The graceful leave, after a signal and after a request. Returns the number of peers that
+    /// acknowledged it.
     pub(crate) async fn leave(&self, cause: &str) -> usize {
         tracing::info!(parent: crate::agent::log::node(), "{cause}: this member leaves the cluster");
         self.contest.arbiter().hand_over().await;
@@ -111,7 +115,8 @@ impl App {
         acknowledged
     }
 
-    /// The view, once the node has caught up. After a pause of the process, a request may wake before the node does.
+    /// The view, once the node has caught up. After a pause of the process, a request may wake
+    /// before the node does.
     pub(crate) async fn fresh_view(&self, failed_within: Duration) -> View {
         for wait_ms in CATCH_UP_MS {
             let view = View::recent(&self.node, failed_within);

@@ -1,4 +1,5 @@
-//! Large answers, encoded and sent in pieces. The protocol runs on the same threads, and gets its turn between them.
+//! Large answers, encoded and sent in pieces. The protocol runs on the same threads, and gets its
+//! turn between them.
 
 use std::convert::Infallible;
 
@@ -72,8 +73,8 @@ pub(super) fn body(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Body {
     }))
 }
 
-/// Lets the runtime poll its sockets and timers. A plain `yield_now` ends at its second poll, and hyper may poll
-/// again without returning to the runtime.
+/// Lets the runtime poll its sockets and timers. A plain `yield_now` ends at its second poll, and
+/// hyper may poll again without returning to the runtime.
 pub(super) async fn yield_to_protocol() {
     // Fails only if the runtime shuts down.
     let _ = tokio::spawn(tokio::task::yield_now()).await;

@@ -42,14 +42,16 @@ pub(super) struct ViewQuery {
     /// Also asks every live member for its view.
     #[param(required = false)]
     census: bool,
-    /// Omits the members that failed longer ago than this, such as `10m`, and are no longer gossiped.
+    /// Omits the members that failed longer ago than this, such as `10m`, and are no longer
+    /// gossiped.
     failed_within: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct RecentQuery {
-    /// Omits the members that failed longer ago than this, such as `10m`, and are no longer gossiped.
+    /// Omits the members that failed longer ago than this, such as `10m`, and are no longer
+    /// gossiped.
     pub(super) failed_within: Option<String>,
 }
 
@@ -59,10 +61,11 @@ pub(super) fn failed_within(parameter: Option<String>) -> Result<Duration, Refus
 
 /// The view of this agent: its members, its peers, and what is wrong
 ///
-/// The answer also has `vitals`: `load` and `uptime_s` by the names of the members, where the agent knows them.
-/// If the agent may not know its cluster, `doubt` has the `reason` (`excluded`, `joining` or `alone`), the number of
-/// `silent_peers`, and the `gone_peers` that the agent no longer expects. With or without a doubt, `absent_peers` may
-/// give the reason for each absent peer by its name: `silent`, `saved`, `refused`, `dead` or `removed`.
+/// The answer also has `vitals`: `load` and `uptime_s` by the names of the members, where the agent
+/// knows them. If the agent may not know its cluster, `doubt` has the `reason` (`excluded`,
+/// `joining` or `alone`), the number of `silent_peers`, and the `gone_peers` that the agent no
+/// longer expects. With or without a doubt, `absent_peers` may give the reason for each absent peer
+/// by its name: `silent`, `saved`, `refused`, `dead` or `removed`.
 #[utoipa::path(get, path = "/v1/view", params(ViewQuery), responses((status = 200, body = View)))]
 pub(super) async fn view(
     State(app): State<Arc<App>>,
@@ -186,8 +189,9 @@ async fn ask(app: &App, name: &str) -> Result<RemoteView, Refusal> {
 
 /// Cluster health, and the quality of the links of this agent
 ///
-/// The answer also has `period_s`, the current time between two probes. Unless they are empty, it has `notes` on the
-/// configuration file, and `remembered_peers`: absent members from the state file whose addresses serve as seeds.
+/// The answer also has `period_s`, the current time between two probes. Unless they are empty, it
+/// has `notes` on the configuration file, and `remembered_peers`: absent members from the state
+/// file whose addresses serve as seeds.
 #[utoipa::path(get, path = "/v1/health", responses((status = 200, body = HealthView)))]
 pub(super) async fn health(State(app): State<Arc<App>>) -> Json<AgentHealth> {
     let cluster = HealthView::of(&app.node);

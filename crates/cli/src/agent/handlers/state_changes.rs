@@ -1,4 +1,5 @@
-//! `GET /v1/state-changes`: how the keys of members change, as server-sent events. Shared maps use the same code.
+//! `GET /v1/state-changes`: how the keys of members change, as server-sent events. Shared maps use
+//! the same code.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -61,7 +62,8 @@ type KeyId = (Option<Name>, Key);
 /// All keys after the recorded changes. The store may be ahead of these.
 type Keys = BTreeMap<KeyId, Bytes>;
 
-/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is being sent.
+/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is
+/// being sent.
 type SharedKeys = Arc<Mutex<Arc<Keys>>>;
 
 impl StateChanges {
@@ -125,8 +127,8 @@ impl Source for FollowedKeys {
     }
 }
 
-/// Keys that include those with this prefix. A small selection is copied, because sharing would make the
-/// next change copy all keys.
+/// Keys that include those with this prefix. A small selection is copied, because sharing would
+/// make the next change copy all keys.
 fn share_or_copy(keys: &Arc<Keys>, prefix: &str) -> Arc<Keys> {
     let selected = keys.iter().filter(|((_, key), _)| key.starts_with(prefix));
     let selected = Vec::from_iter(selected.take(COPIED_KEYS_MAX + 1));

@@ -1,4 +1,5 @@
-//! A list copies keys under the store's lock, on a thread that the protocol needs too. So lists take turns.
+//! A list copies keys under the store's lock, on a thread that the protocol needs too. So lists
+//! take turns.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
-//! Options from environment variables. A variable is `HEADCOUNT_` and the flag's name in upper case, with `_`
-//! instead of `-`.
+//! Options from environment variables. A variable is `HEADCOUNT_` and the flag's name in upper
+//! case, with `_` instead of `-`.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -32,9 +32,11 @@ pub(super) fn variables() -> Variables {
         .collect()
 }
 
-/// Takes `RUST_LOG` out of `variables`, and uses it unless `level` is set or the value is for another program.
+/// Takes `RUST_LOG` out of `variables`, and uses it unless `level` is set or the value is for
+/// another program.
 ///
-/// Returns a warning if the value is unreadable. That is no error, because it may be meant for another program.
+/// Returns a warning if the value is unreadable. That is no error, because it may be meant for
+/// another program.
 pub(super) fn inherit_log_level(
     variables: &mut Variables,
     level: &mut Option<Targets>,
@@ -64,7 +66,8 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
         let Some(flag) = argument.get_long() else { continue };
         let name = format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"));
         let Some(text) = variables.remove(&name) else { continue };
-        // `docker --env-file` and others pass quotes on. Names keep them: they identify the member and its cluster.
+        // `docker --env-file` and others pass quotes on. Names keep them: they identify the member
+        // and its cluster.
         let text = match (flag, text::clean(&text)) {
             ("name" | "cluster", _) => &text,
             // In `"$TOOL" list "$GROUP"`, the outer quotes are no pair.
@@ -102,8 +105,9 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
     args.options.ticket = variables.remove(TICKET_VARIABLE);
     args.options.keys = variables.remove(KEYS_VARIABLE);
     variables.remove(AGENT_VARIABLE);
-    // Kubernetes describes a service called headcount to all containers with HEADCOUNT_SERVICE_HOST,
-    // HEADCOUNT_PORT=tcp://10.0.0.1:7946, HEADCOUNT_PORT_7946_TCP_ADDR and others.
+    // Kubernetes describes a service called headcount to all containers with
+    // HEADCOUNT_SERVICE_HOST, HEADCOUNT_PORT=tcp://10.0.0.1:7946, HEADCOUNT_PORT_7946_TCP_ADDR and
+    // others.
     variables.retain(|name, value| {
         let is_service =
             name.contains("_SERVICE_") || name.contains("_PORT_") || value.contains("://");

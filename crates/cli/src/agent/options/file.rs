@@ -24,10 +24,12 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// A key that is at least this similar to a known one is a misspelling of it.
 const SIMILAR: f64 = 0.8;
 
-/// Reads a file, and checks it. Returns its keys, and a warning if it may not do what its author meant.
+/// Reads a file, and checks it. Returns its keys, and a warning if it may not do what its author
+/// meant.
 ///
 /// # Errors
-/// The file cannot be read or is invalid. The error is one line, and names the file, its line and the key.
+/// The file cannot be read or is invalid. The error is one line, and names the file, its line and
+/// the key.
 pub(super) fn read(path: &Path) -> Result<(Table, Option<String>), Failure> {
     let file = path.display();
     let text = text::read_toml(path, FILE_BYTES_MAX).map_err(|error| {
@@ -59,7 +61,8 @@ fn parse(text: &str) -> Result<Options, String> {
     })
 }
 
-/// Cuts a line short before a URL that may have credentials or a query. `doctor` and the log show the error.
+/// Cuts a line short before a URL that may have credentials or a query. `doctor` and the log show
+/// the error.
 fn without_secrets(line: &str) -> String {
     let may_have_secrets = line.contains(['@', '?']);
     let url = line.find("://").or_else(|| line.find('=').filter(|_| line.starts_with("check")));
@@ -69,8 +72,8 @@ fn without_secrets(line: &str) -> String {
     }
 }
 
-/// At most about this many characters of a text, from its beginning and its end, without terminal escapes.
-/// Secrets are removed first, because their pieces would not be recognized.
+/// At most about this many characters of a text, from its beginning and its end, without terminal
+/// escapes. Secrets are removed first, because their pieces would not be recognized.
 fn excerpt(text: &str, chars_max: usize) -> String {
     let mut chars: Vec<char> = text::redact(text).chars().collect();
     if chars.len() > chars_max {

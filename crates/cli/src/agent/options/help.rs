@@ -104,7 +104,8 @@ pub(crate) fn with_headings(agent: Command) -> Command {
     agent.next_line_help(true).mut_args(add)
 }
 
-/// Replaces a message of the TOML parser about the type of a value, or about missing quotes, with a correct line.
+/// Replaces a message of the TOML parser about the type of a value, or about missing quotes, with a
+/// correct line.
 pub(super) fn correction(line: &str, message: &str) -> Option<String> {
     let key = line
         .trim_start_matches('[')

@@ -6,7 +6,8 @@ impl Options {
     /// Merges these options with those of a source that they override. Tags are merged key by key.
     pub(super) fn over(self, lower: Options) -> Options {
         let tags: BTreeMap<String, String> = lower.tag.into_iter().chain(self.tag).collect();
-        // Each pair sets the same thing, so either option overrides both options of the lower source.
+        // Each pair sets the same thing, so either option overrides both options of the lower
+        // source.
         let (voter, expected_size) = match self.voter.is_empty() && self.expected_size.is_none() {
             true => (lower.voter, lower.expected_size),
             false => (self.voter, self.expected_size),

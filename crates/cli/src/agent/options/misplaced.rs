@@ -7,7 +7,8 @@ use crate::agent::options::Options;
 /// Settings that are no key of the file, although an operator may write them there.
 const SECRETS: [&str; 2] = ["keys", "ticket"];
 
-/// A warning about the keys below `[tag]` that are named like settings. `file` is the parsed `text`.
+/// A warning about the keys below `[tag]` that are named like settings. `file` is the parsed
+/// `text`.
 pub(super) fn warning(text: &str, file: &Table) -> Option<String> {
     let tags = file.get("tag")?.as_table().filter(|_| text.lines().any(is_tag_header))?;
     let keys = Vec::from_iter(tags.keys().map(String::as_str).filter(|key| is_setting(key)));

@@ -82,13 +82,13 @@ pub(crate) struct Options {
     )]
     tcp_only: Option<bool>,
 
-    /// Fast crash detection, which reports a killed process within milliseconds. Turn it off if a proxy carries all
-    /// traffic between the members. Default: on
+    /// Fast crash detection, which reports a killed process within milliseconds. Turn it off if a
+    /// proxy carries all traffic between the members. Default: on
     #[arg(long, value_name = "on|off", value_parser = input::boolean)]
     will: Option<bool>,
 
-    /// Address at which other members reach this one, or the subnet (10.2.0.0/24) or interface (interface:eth1) of that
-    /// address. Default: derived from --bind and the seeds
+    /// Address at which other members reach this one, or the subnet (10.2.0.0/24) or interface
+    /// (interface:eth1) of that address. Default: derived from --bind and the seeds
     #[arg(long, value_name = "HOST[:PORT]")]
     advertise: Option<String>,
 
@@ -101,18 +101,19 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     seed_file: Option<PathBuf>,
 
-    /// Shell command that prints more seeds, such as those of a cloud API. Runs repeatedly in the background, for up to
-    /// 60s each time
+    /// Shell command that prints more seeds, such as those of a cloud API. Runs repeatedly in the
+    /// background, for up to 60s each time
     #[arg(long, value_name = "COMMAND", value_parser = input::seed_command)]
     #[serde(deserialize_with = "file::seed_command")]
     seed_command: Option<String>,
 
-    /// Becomes ready only when it sees this many members. With 1, an agent whose only seed is itself starts a cluster
+    /// Becomes ready only when it sees this many members. With 1, an agent whose only seed is
+    /// itself starts a cluster
     #[arg(long, value_name = "MEMBERS", value_parser = input::count)]
     bootstrap_expect: Option<usize>,
 
-    /// File with a ticket (a join token with the cluster's name, seeds and keys); - reads the standard input. The
-    /// variable HEADCOUNT_TICKET takes the ticket itself
+    /// File with a ticket (a join token with the cluster's name, seeds and keys); - reads the
+    /// standard input. The variable HEADCOUNT_TICKET takes the ticket itself
     #[arg(long, value_name = "FILE")]
     ticket_file: Option<PathBuf>,
 
@@ -151,8 +152,9 @@ pub(crate) struct Options {
     #[arg(long)]
     zone: Option<String>,
 
-    /// Service that must work for this member to serve: `http://HOST:PORT/PATH`, which must answer with a status from 200
-    /// to 399, or `tcp://HOST:PORT`, which must accept a connection; may be repeated
+    /// Service that must work for this member to serve: `http://HOST:PORT/PATH`, which must answer
+    /// with a status from 200 to 399, or `tcp://HOST:PORT`, which must accept a connection; may be
+    /// repeated
     #[arg(long, value_name = "URL", value_parser = Target::parse)]
     #[serde(deserialize_with = "file::checks")]
     check: Vec<Target>,
@@ -194,8 +196,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "PATH")]
     socket: Option<PathBuf>,
 
-    /// Address that serves only health, readiness and metrics, for probes and scrapers of other hosts;
-    /// `:7948` listens on IPv4 and IPv6; port 0 picks a free port. Default: none
+    /// Address that serves only health, readiness and metrics, for probes and scrapers of other
+    /// hosts; `:7948` listens on IPv4 and IPv6; port 0 picks a free port. Default: none
     #[arg(long, value_name = "IP:PORT", value_parser = input::observe)]
     #[serde(deserialize_with = "file::observe")]
     observe: Option<SocketAddr>,
@@ -205,8 +207,9 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::sessions")]
     sessions: Option<u16>,
 
-    /// How long a member may be silent before it is declared failed; `swim` and `lifeguard` take longer. A joining
-    /// agent adopts its cluster's value; `headcount set` changes that. Default: 5s
+    /// How long a member may be silent before it is declared failed; `swim` and `lifeguard` take
+    /// longer. A joining agent adopts its cluster's value; `headcount set` changes that. Default:
+    /// 5s
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     pub(super) detection_time: Option<Duration>,
@@ -227,14 +230,15 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::detector")]
     pub(super) detector: Option<Detector>,
 
-    /// How differing member tables are made equal: full (whole tables), sketch (only the differences), stream
-    /// (whole tables, always over TCP), or auto, which chooses by size. Default: auto
+    /// How differing member tables are made equal: full (whole tables), sketch (only the
+    /// differences), stream (whole tables, always over TCP), or auto, which chooses by size.
+    /// Default: auto
     #[arg(long, value_name = "MODE", value_parser = input::exchange)]
     #[serde(deserialize_with = "file::exchange")]
     exchange: Option<Exchange>,
 
-    /// What to gossip: changes (only changed records), or tables (the whole member table, in every period and after a
-    /// change). Members may differ. Default: changes
+    /// What to gossip: changes (only changed records), or tables (the whole member table, in every
+    /// period and after a change). Members may differ. Default: changes
     #[arg(long, value_name = "MODE", value_parser = input::gossip)]
     #[serde(deserialize_with = "file::gossip")]
     gossip: Option<GossipMode>,
@@ -248,8 +252,8 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::voters")]
     voter: Vec<String>,
 
-    /// Makes this member a voter in leader elections, with its Raft log in this directory. Needs 1, 3 or 5 --voter
-    /// names, the same on every member
+    /// Makes this member a voter in leader elections, with its Raft log in this directory. Needs 1,
+    /// 3 or 5 --voter names, the same on every member
     #[arg(long, value_name = "DIR")]
     arbiter: Option<PathBuf>,
 
@@ -257,8 +261,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MEMBERS", conflicts_with = "voter", value_parser = input::count)]
     expected_size: Option<usize>,
 
-    /// How long failed and departed members are gossiped, and how long a member that left is listed. From one
-    /// period to 24h. Default: 5m
+    /// How long failed and departed members are gossiped, and how long a member that left is
+    /// listed. From one period to 24h. Default: 5m
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     tombstone_ttl: Option<Duration>,
@@ -267,8 +271,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BYTES", value_parser = input::count)]
     datagram_budget: Option<usize>,
 
-    /// How long a failed member is listed and counts as missing if it does not return. Times above 49d count as 49d.
-    /// Default: 24h
+    /// How long a failed member is listed and counts as missing if it does not return. Times above
+    /// 49d count as 49d. Default: 24h
     #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     #[serde(deserialize_with = "file::duration")]
     missing_ttl: Option<Duration>,
@@ -283,8 +287,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
-    /// What to log: error, warn, info, debug, trace, or a filter such as info,headcount=debug. Default:
-    /// RUST_LOG, or info
+    /// What to log: error, warn, info, debug, trace, or a filter such as info,headcount=debug.
+    /// Default: RUST_LOG, or info
     #[arg(long, value_name = "LEVEL", value_parser = log::filter)]
     #[serde(deserialize_with = "file::filter")]
     log_level: Option<Targets>,

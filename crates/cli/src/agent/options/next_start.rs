@@ -1,7 +1,8 @@
 //! Whether the agent could start again with a changed configuration file.
 //!
-//! The running agent holds its ports and files, so none of them is bound or locked here. A port that another program
-//! uses, and the contents of a newly named state file, history file or voter directory, show only at the real start.
+//! The running agent holds its ports and files, so none of them is bound or locked here. A port
+//! that another program uses, and the contents of a newly named state file, history file or voter
+//! directory, show only at the real start.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,8 +14,8 @@ use crate::agent::{arbiter, not_started, socket};
 use crate::failure::Failure;
 
 impl Configuration {
-    /// Checks the options `next` for the agent that runs `node`. If secrets or seeds come through a pipe, the node's own
-    /// settings are not checked.
+    /// Checks the options `next` for the agent that runs `node`. If secrets or seeds come through a
+    /// pipe, the node's own settings are not checked.
     ///
     /// # Errors
     /// The first reason why that start would fail.
@@ -37,7 +38,8 @@ impl Configuration {
     }
 }
 
-/// Whether a path is the standard input, a pipe or a device. A second read would find nothing there, or block.
+/// Whether a path is the standard input, a pipe or a device. A second read would find nothing
+/// there, or block.
 fn is_readable_once(path: &Path) -> bool {
     path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
 }
@@ -60,7 +62,8 @@ fn check_paths(next: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The files that the running agent has written must still belong to the agent `name` with the options `next`.
+/// The files that the running agent has written must still belong to the agent `name` with the
+/// options `next`.
 fn check_owner(running: &Options, next: &Options, name: &str, node: &Node) -> Result<(), Failure> {
     let files =
         [("state", &running.state, &next.state), ("history", &running.history, &next.history)];

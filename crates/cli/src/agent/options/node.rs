@@ -45,7 +45,8 @@ impl Options {
         cluster.unwrap_or_else(|| DEFAULT_CLUSTER.to_owned())
     }
 
-    /// Refuses seeds that are only numbers, unless the agent has another way to find or start its cluster.
+    /// Refuses seeds that are only numbers, unless the agent has another way to find or start its
+    /// cluster.
     pub(crate) fn check_seeds(&self) -> Result<(), Failure> {
         let ticket = self.ticket.as_ref().and_then(|ticket| ticket.parse::<Ticket>().ok());
         let has_other_way = self.seed.iter().any(|seed| port_as_host(seed).is_none())

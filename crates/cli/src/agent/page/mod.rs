@@ -1,4 +1,5 @@
-//! The web page of an agent. It has no build step: browsers get the files of this folder as they are.
+//! The web page of an agent. It has no build step: browsers get the files of this folder as they
+//! are.
 
 pub(crate) mod view;
 

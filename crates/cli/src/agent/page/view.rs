@@ -1,4 +1,5 @@
-//! The view with its verdict and its words. The scripts of the page draw these, and judge nothing themselves.
+//! The view with its verdict and its words. The scripts of the page draw these, and judge nothing
+//! themselves.
 
 use headcount::view::{MemberView, View};
 use serde::Serialize;

@@ -4,9 +4,9 @@
 //! the session expires, the agent stops the node without a leave, so that the cluster detects a
 //! failure as it does for a crashed process.
 //!
-//! A session is not an independent peer. Still, an agent that hears its sessions is not isolated: it shows silent peers
-//! as failed. An agent without another peer takes longer to declare an expired session failed, and reports meanwhile
-//! that it is isolated.
+//! A session is not an independent peer. Still, an agent that hears its sessions is not isolated:
+//! it shows silent peers as failed. An agent without another peer takes longer to declare an
+//! expired session failed, and reports meanwhile that it is isolated.
 
 mod routes;
 
@@ -49,8 +49,8 @@ struct Inner {
     agent: Node,
     /// Options for the node of a session. Name, tags and zone are still missing.
     template: Builder,
-    /// Whether the agent's address is configured. Otherwise a session finds the same address by the route to the
-    /// agent, and can follow when it changes.
+    /// Whether the agent's address is configured. Otherwise a session finds the same address by the
+    /// route to the agent, and can follow when it changes.
     is_advertised: bool,
     /// Maximum number of live sessions.
     sessions_max: usize,
@@ -139,8 +139,8 @@ impl Sessions {
         // Each node uses the agent's addresses with a free port.
         let template = template
             .bind(SocketAddr::new(agent.bound().ip(), 0))
-            // Fast crash detection would take four times the file descriptors, and would watch the agent instead of the
-            // session's process.
+            // Fast crash detection would take four times the file descriptors, and would watch the
+            // agent instead of the session's process.
             .will(false)
             .event_buffer(EVENT_BUFFER);
         let inner = Inner {
@@ -280,8 +280,9 @@ impl Sessions {
         Ok(Live { node, ttl, expires: Instant::now() + ttl, published })
     }
 
-    /// Refuses the name of a live member. An exception is an earlier session of this agent, which has expired or has
-    /// ended with the agent's last process, because the cluster may not have detected its failure yet.
+    /// Refuses the name of a live member. An exception is an earlier session of this agent, which
+    /// has expired or has ended with the agent's last process, because the cluster may not have
+    /// detected its failure yet.
     fn check_free(&self, name: &Name) -> Result<(), Refusal> {
         let agent = &self.inner.agent;
         let Some(member) = agent.member(name.as_str()) else { return Ok(()) };

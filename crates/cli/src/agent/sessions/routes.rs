@@ -36,8 +36,9 @@ struct PutQuery {
     load: Option<u8>,
 }
 
-/// JSON body of a PUT request. It overrides the query. A renewal keeps what it leaves out. After an expiry, a request
-/// without any setting restores the earlier ones, and any other request starts from the defaults.
+/// JSON body of a PUT request. It overrides the query. A renewal keeps what it leaves out. After an
+/// expiry, a request without any setting restores the earlier ones, and any other request starts
+/// from the defaults.
 #[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 struct PutBody {

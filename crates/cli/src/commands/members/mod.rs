@@ -26,7 +26,8 @@ const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// Members that have not told their release after this time count as unknown.
 const RELEASES_TIME: Duration = Duration::from_secs(30);
 
-/// The escape sequences that enter the alternate screen and hide the cursor, and that restore the terminal.
+/// The escape sequences that enter the alternate screen and hide the cursor, and that restore the
+/// terminal.
 const BEGIN: &str = "\x1b[?1049h\x1b[?25l";
 const END: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -146,7 +147,8 @@ async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
     result
 }
 
-/// One frame of `--watch`: as many lines as fit the terminal, or a block that ends with an empty line.
+/// One frame of `--watch`: as many lines as fit the terminal, or a block that ends with an empty
+/// line.
 fn frame(picture: &str, terminal: &Terminal) -> String {
     let Some(height) = terminal.height else {
         return format!("{picture}\n\n");

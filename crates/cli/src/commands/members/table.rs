@@ -42,8 +42,8 @@ pub(super) enum Selection<'a> {
 }
 
 impl Selection<'_> {
-    /// The selected members, the most urgent first. Among those that are down or have left, the latest is first.
-    /// Replaced members follow the others that are down.
+    /// The selected members, the most urgent first. Among those that are down or have left, the
+    /// latest is first. Replaced members follow the others that are down.
     fn of<'v>(&self, view: &'v View) -> Vec<(State, &'v MemberView)> {
         // A node whose view cannot be trusted does not list itself.
         let sure = is_sure(view);
@@ -115,7 +115,8 @@ pub(super) fn members(
     Some(text)
 }
 
-/// Missing members that the view does not list, with their problems. Older agents list only members with a record.
+/// Missing members that the view does not list, with their problems. Older agents list only members
+/// with a record.
 fn gone(view: &View) -> impl Iterator<Item = (&str, &str)> {
     let problems = view.problems.iter().filter(|problem| problem.is(ProblemKind::Missing));
     let named = problems.filter_map(|problem| Some((problem.about.as_deref()?, &*problem.message)));

@@ -1,8 +1,8 @@
 //! The who-sees-whom table: the views of many nodes, with equal views in one row.
 //!
-//! Two views are equal if they have the same live members, each with the same status, serving state and tags. A member
-//! that has failed, has left or is unknown is simply not live: such records expire at different times, and a node
-//! that joins later never gets them.
+//! Two views are equal if they have the same live members, each with the same status, serving state
+//! and tags. A member that has failed, has left or is unknown is simply not live: such records
+//! expire at different times, and a node that joins later never gets them.
 
 mod text;
 
@@ -120,14 +120,16 @@ pub(crate) struct Views {
     sides: BTreeMap<String, usize>,
     /// For each member, the observers that list it as alive and cannot reach it.
     unreachable_from: BTreeMap<String, BTreeSet<String>>,
-    /// An agent's comparison of view ids. It uses datagrams, so it also counts members that TCP does not reach.
+    /// An agent's comparison of view ids. It uses datagrams, so it also counts members that TCP
+    /// does not reach.
     census: Option<CensusView>,
     /// Whether the first observer reports a likely partition.
     may_be_one_side: bool,
 }
 
 impl Views {
-    /// Begins with the view of the node that is inspected, and with the cut links that this node knows from gossip.
+    /// Begins with the view of the node that is inspected, and with the cut links that this node
+    /// knows from gossip.
     pub(crate) fn of(view: &View) -> Views {
         let census = view.census.clone();
         let may_be_one_side = partition(view).is_some();
@@ -147,7 +149,8 @@ impl Views {
         self.add_shared([observer], members);
     }
 
-    /// Adds a view that several nodes are known to hold. `members` is as the first of them lists it.
+    /// Adds a view that several nodes are known to hold. `members` is as the first of them lists
+    /// it.
     pub(crate) fn add_shared<'a, 'b>(
         &mut self,
         observers: impl IntoIterator<Item = &'b str>,
@@ -177,7 +180,8 @@ impl Views {
         self.silent.insert(name.to_owned(), reason.to_owned());
     }
 
-    /// Notes which side of the network an observer is on. Observers on different sides cannot reach each other.
+    /// Notes which side of the network an observer is on. Observers on different sides cannot reach
+    /// each other.
     pub(crate) fn set_side(&mut self, observer: &str, side: usize) {
         self.sides.insert(observer.to_owned(), side);
     }
@@ -200,8 +204,8 @@ impl Views {
         self.observers().count() + self.unheard().len()
     }
 
-    /// Whether there is one view, and every member that is live in it holds it. Scripts wait for this. Text shows the
-    /// verdict instead, which also asks whether the view is right.
+    /// Whether there is one view, and every member that is live in it holds it. Scripts wait for
+    /// this. Text shows the verdict instead, which also asks whether the view is right.
     pub(crate) fn is_converged(&self) -> bool {
         self.distinct() == 1 && self.unheard().is_empty()
     }
@@ -239,8 +243,9 @@ impl Views {
         Evidence { silent: !self.silent.is_empty(), ..self.evidence() }
     }
 
-    /// Whether the network separates the holders of two views, or the holders of each have lost all holders of the other.
-    /// An isolated node declares nobody failed, so members that it cannot reach count as lost too.
+    /// Whether the network separates the holders of two views, or the holders of each have lost all
+    /// holders of the other. An isolated node declares nobody failed, so members that it cannot
+    /// reach count as lost too.
     fn are_apart(&self, one: &Row<'_>, other: &Row<'_>) -> bool {
         let sides = |row: &Row<'_>| -> Option<BTreeSet<usize>> {
             row.observers.iter().map(|name| self.sides.get(*name).copied()).collect()
@@ -387,7 +392,8 @@ mod tests {
         Seen { name, status, serving: "serving", tags: &NO_TAGS, unreachable: false }
     }
 
-    /// The views of n0 and the following nodes. `status` gets the numbers of the observer and the member.
+    /// The views of n0 and the following nodes. `status` gets the numbers of the observer and the
+    /// member.
     fn cluster(nodes: usize, status: impl Fn(usize, usize) -> &'static str) -> Views {
         let names: Vec<String> = (0..nodes).map(|number| format!("n{number}")).collect();
         let mut views = Views::default();

@@ -88,7 +88,8 @@ impl Views {
         format!("{} among {nodes}: {verdict}{reason}", plural(evidence.views as u64, "view"))
     }
 
-    /// One column for each set of members about which every row says the same. `None` if that is too wide.
+    /// One column for each set of members about which every row says the same. `None` if that is
+    /// too wide.
     fn matrix(&self, rows: &[Row<'_>], terminal: &Terminal) -> Option<String> {
         let mut columns: Vec<(Vec<&str>, Vec<Status>)> = Vec::new();
         for name in sorted(self.members.keys()) {
@@ -158,7 +159,8 @@ impl Views {
         lines.join("\n")
     }
 
-    /// The status, the serving state unless it is the usual one, and the tags about which views differ.
+    /// The status, the serving state unless it is the usual one, and the tags about which views
+    /// differ.
     fn status(&self, row: &Row<'_>, name: &str) -> Status {
         let Some(entry) = self.entry(row, name).map(|number| &self.entries[number]) else {
             return (State::Left, "unknown".to_owned());

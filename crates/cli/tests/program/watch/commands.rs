@@ -122,7 +122,8 @@ fn a_script_without_a_shebang_runs_and_its_arguments_stay_text() {
     let folder = Folder::new();
     let _a = folder.agent(&[]);
     folder.write("source", r#"read -r name rest; echo "$SERF_EVENT $name $# $1" >>runs"#);
-    // A file that this process has written may still be open in the child of another test, and could not run.
+    // A file that this process has written may still be open in the child of another test, and
+    // could not run.
     let mut install = Command::new("sh");
     install.args(["-ec", "mkdir bin; cp source bin/handler; chmod +x bin/handler"]);
     assert_eq!(folder.spawn("install", &mut install).expect("a shell").wait(), Some(0));

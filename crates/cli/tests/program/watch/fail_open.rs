@@ -1,4 +1,5 @@
-//! What the file lists when members are silent or fail their checks. The timing rules have unit tests.
+//! What the file lists when members are silent or fail their checks. The timing rules have unit
+//! tests.
 
 use headcount_tests::{Agent, eventually, headcount, signal_all};
 

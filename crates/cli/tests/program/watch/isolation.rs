@@ -45,7 +45,8 @@ fn backends(agent: &Agent) -> [Agent; 2] {
 
 const PROXY: &str = "--serving --address-tag http --template nginx --coalesce 0s --write";
 
-/// Changes the agent's own port, and waits for both files to follow. Returns how often they list a backend.
+/// Changes the agent's own port, and waits for both files to follow. Returns how often they list a
+/// backend.
 fn backends_listed(folder: &Folder, agent: &Agent, port: &str) -> usize {
     set_tags(agent, &json!({"http": port}));
     let count = |file: &&str| {

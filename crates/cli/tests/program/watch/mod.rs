@@ -53,7 +53,8 @@ impl Folder {
         command.spawn().map(Running)
     }
 
-    /// Starts a watcher with these flags, separated by spaces, and with this shell script as its command, if any.
+    /// Starts a watcher with these flags, separated by spaces, and with this shell script as its
+    /// command, if any.
     fn watch(&self, flags: &str, script: &str) -> Running {
         let mut command = program_command();
         command.args(["watch", "--agent", "unix:agent.sock"]).args(flags.split_whitespace());

@@ -1,4 +1,5 @@
-//! nginx under load in front of three services. The agents, their checks and the watcher have the default settings.
+//! nginx under load in front of three services. The agents, their checks and the watcher have the
+//! default settings.
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

@@ -90,7 +90,8 @@ async fn a_lease_released_while_a_reply_is_in_flight_is_acquired_at_once() {
 async fn the_fittest_candidate_is_next() {
     let ((mut cluster, a, b), arbiter) = (two_members().await, Arc::new(Memory::default()));
     let c = cluster.add("c", |it| it).await;
-    // The head start is a share of the lease. Candidates also ask once per lease, which must not meet the resignation.
+    // The head start is a share of the lease. Candidates also ask once per lease, which must not
+    // meet the resignation.
     let lease = Duration::from_secs(30);
     let seat = group(&c, &arbiter).lease(lease).campaign().await;
     let stand = |node: &Node, fitness| {

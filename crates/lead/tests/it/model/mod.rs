@@ -1,6 +1,6 @@
-//! Random schedules: candidates and arbiters whose clocks drift, which stand still, and which lose, repeat and delay
-//! messages. There is never more than one leader, always one soon after all is calm, and what a leader tells its clients
-//! is as if there were a single one.
+//! Random schedules: candidates and arbiters whose clocks drift, which stand still, and which lose,
+//! repeat and delay messages. There is never more than one leader, always one soon after all is
+//! calm, and what a leader tells its clients is as if there were a single one.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
@@ -107,7 +107,8 @@ struct World {
     servers: Vec<(Host, Desk)>,
     leader: usize,
     term: u64,
-    /// When a leader last began to make sure that it leads. A majority has heard it since, if it went on.
+    /// When a leader last began to make sure that it leads. A majority has heard it since, if it
+    /// went on.
     heard: u64,
     seat: Option<GrantedSeat>,
     last_token: u64,

@@ -1,5 +1,6 @@
-//! A value that the leader keeps for clients, as a service would. The leader answers reads from its memory. It writes to
-//! a disk that all nodes share, and that refuses requests with an older token than it has seen.
+//! A value that the leader keeps for clients, as a service would. The leader answers reads from its
+//! memory. It writes to a disk that all nodes share, and that refuses requests with an older token
+//! than it has seen.
 
 use headcount_lead::Token;
 use rand::RngExt;
@@ -76,7 +77,8 @@ impl World {
         (0..self.nodes.len()).for_each(|node| self.after(RETRY, Event::AskDisk(node)));
     }
 
-    /// A client asks a node that leads for the value, or to change it. Then it waits for the answer.
+    /// A client asks a node that leads for the value, or to change it. Then it waits for the
+    /// answer.
     pub(crate) fn client(&mut self, client: usize) {
         let pause = self.random.random_range(0..PAUSE * 2);
         let leaders = self.leaders();

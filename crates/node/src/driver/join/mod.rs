@@ -1,13 +1,15 @@
 //! A join, from the seeds to readiness.
 //!
-//! 1. `discovery/seeds.rs` resolves the seeds in a task of its own. `handle_resolved_seeds` takes the addresses.
-//! 2. `seed_choice.rs` chooses which addresses to try next, and `search_seeds` asks the engine to join through them.
-//! 3. `open_attempts.rs` follows each attempt until it ends. It answers the callers of `Node::join`, and keeps the reason
-//!    for each seed that fails.
-//! 4. The engine exchanges the member tables, and emits `Event::Seed`. `retry_join` starts again if the answer is not
-//!    final, as when it shows that this node must advertise another address.
-//! 5. `handle_seed_answer` and `count_members` tell `presence/join.rs`, which decides when the join is complete, or when
-//!    this node founds a cluster instead.
+//! 1. `discovery/seeds.rs` resolves the seeds in a task of its own. `handle_resolved_seeds` takes
+//!    the addresses.
+//! 2. `seed_choice.rs` chooses which addresses to try next, and `search_seeds` asks the engine to
+//!    join through them.
+//! 3. `open_attempts.rs` follows each attempt until it ends. It answers the callers of
+//!    `Node::join`, and keeps the reason for each seed that fails.
+//! 4. The engine exchanges the member tables, and emits `Event::Seed`. `retry_join` starts again if
+//!    the answer is not final, as when it shows that this node must advertise another address.
+//! 5. `handle_seed_answer` and `count_members` tell `presence/join.rs`, which decides when the join
+//!    is complete, or when this node founds a cluster instead.
 //! 6. The driver publishes the members, and then the readiness.
 
 mod open_attempts;

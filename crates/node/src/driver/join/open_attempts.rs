@@ -27,12 +27,12 @@ const FAILING_MAX: usize = 1_024;
 /// The search keeps at most this many attempts open. Each needs a file descriptor.
 const ATTEMPTS_MAX: usize = 256;
 
-/// A seed that has sent no further frame for this time does not keep the search from widening. The path may drop large
-/// packets.
+/// A seed that has sent no further frame for this time does not keep the search from widening. The
+/// path may drop large packets.
 const STALL_TIME: Duration = Duration::from_millis(400);
 
-/// A seed counts as this node itself once this many connections in a row have led here. A load balancer with one other
-/// member behind it does that once in 256 times.
+/// A seed counts as this node itself once this many connections in a row have led here. A load
+/// balancer with one other member behind it does that once in 256 times.
 const SELF_ANSWERS: u32 = 8;
 
 #[derive(Debug)]
@@ -47,8 +47,8 @@ pub(crate) struct JoinAttempts {
     problems: SeedProblems,
     /// Why streams have failed since the last call of [`JoinAttempts::expire`].
     causes: BTreeMap<SocketAddr, Option<Cause>>,
-    /// Seeds through which this node last reached itself, and how often in a row. They are still tried: behind a
-    /// load balancer's address, another member may answer next time.
+    /// Seeds through which this node last reached itself, and how often in a row. They are still
+    /// tried: behind a load balancer's address, another member may answer next time.
     reached_self: BTreeMap<SocketAddr, u32>,
 }
 
@@ -127,7 +127,8 @@ impl JoinAttempts {
         self.problems.failing.retain(|seed, _| addresses.contains(seed));
     }
 
-    /// Takes the addresses of all seeds after a full round of DNS lookups, without the peers of the last run.
+    /// Takes the addresses of all seeds after a full round of DNS lookups, without the peers of the
+    /// last run.
     pub(crate) fn classify(&self, seeds: &[SocketAddr]) -> SeedList {
         let is_self = |seed: &SocketAddr| {
             self.is_self(*seed) || self.reached_self.get(seed) == Some(&SELF_ANSWERS)
@@ -141,7 +142,8 @@ impl JoinAttempts {
         }
     }
 
-    /// Takes the kind of the seed list if that is a problem. Logs one warning if all seeds lead to this node.
+    /// Takes the kind of the seed list if that is a problem. Logs one warning if all seeds lead to
+    /// this node.
     pub(crate) fn report_seeds(&mut self, problem: Option<SeedList>) {
         let only_self = problem == Some(SeedList::OnlySelf);
         if only_self && !self.problems.only_self {
@@ -162,7 +164,8 @@ impl JoinAttempts {
         self.search.due()
     }
 
-    /// Begins the next attempts of the search, and returns the seeds to contact. See [`SeedSearch::take`].
+    /// Begins the next attempts of the search, and returns the seeds to contact. See
+    /// [`SeedSearch::take`].
     pub(crate) fn begin_next(
         &mut self,
         now: Instant,
@@ -177,7 +180,8 @@ impl JoinAttempts {
         seeds
     }
 
-    /// Attempts may open this many streams beyond the usual limit, so that silent seeds keep no other stream out.
+    /// Attempts may open this many streams beyond the usual limit, so that silent seeds keep no
+    /// other stream out.
     pub(crate) fn extra_streams(&self) -> usize {
         self.open.len().min(ATTEMPTS_MAX)
     }
@@ -221,7 +225,8 @@ impl JoinAttempts {
         }
     }
 
-    /// A stream to this address has failed. If it was a join, the engine reports that next, also without an attempt here.
+    /// A stream to this address has failed. If it was a join, the engine reports that next, also
+    /// without an attempt here.
     pub(crate) fn stream_failed(&mut self, to: SocketAddr, cause: Option<Cause>) {
         self.causes.insert(to, cause);
     }
@@ -233,7 +238,8 @@ impl JoinAttempts {
         }
     }
 
-    /// A connection to `seed` has led to this node. Returns true if the attempt goes on with a new connection.
+    /// A connection to `seed` has led to this node. Returns true if the attempt goes on with a new
+    /// connection.
     pub(crate) fn retries_after_reaching_self(&mut self, seed: SocketAddr) -> bool {
         if self.reached_self.len() >= FAILING_MAX && !self.reached_self.contains_key(&seed) {
             return false;
@@ -243,8 +249,8 @@ impl JoinAttempts {
         *answers < SELF_ANSWERS
     }
 
-    /// Ends an attempt and replies to its callers. `is_routine`: this node has its cluster already, so the result is
-    /// logged at a lower level.
+    /// Ends an attempt and replies to its callers. `is_routine`: this node has its cluster already,
+    /// so the result is logged at a lower level.
     pub(crate) fn end(
         &mut self,
         seed: SocketAddr,

@@ -1,8 +1,10 @@
-//! Chooses the seed addresses through which a node tries to join next, so that a join costs the same with 3 or 300.
+//! Chooses the seed addresses through which a node tries to join next, so that a join costs the
+//! same with 3 or 300.
 //!
-//! The search begins with a few random addresses, and replaces each attempt that ends. While no seed answers, it widens
-//! in waves. Once a seed has admitted the node, the search skips the addresses of members, which normally ends it. It
-//! still tries the other addresses, because nodes that start together may have formed separate clusters there.
+//! The search begins with a few random addresses, and replaces each attempt that ends. While no
+//! seed answers, it widens in waves. Once a seed has admitted the node, the search skips the
+//! addresses of members, which normally ends it. It still tries the other addresses, because nodes
+//! that start together may have formed separate clusters there.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,9 +26,9 @@ const WAVE_GROWTH: usize = 4;
 /// The time between two waves. A seed on the same continent answers sooner.
 const WAVE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// An alias is a seed address that admits the node, but that no member advertises. Behind NAT, or with two IP families,
-/// all addresses may be aliases of one cluster. So after this many, the search pings an address before it tries a join,
-/// and skips the address if a known member answers.
+/// An alias is a seed address that admits the node, but that no member advertises. Behind NAT, or
+/// with two IP families, all addresses may be aliases of one cluster. So after this many, the
+/// search pings an address before it tries a join, and skips the address if a known member answers.
 const ALIASES_MAX: usize = 3;
 
 /// The most pings of a wave. Their answers must fit into the socket's buffer.
@@ -107,8 +109,9 @@ impl SeedSearch {
         }
     }
 
-    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed is answering an open attempt. `members` has
-    /// the advertised addresses of the live members, and `heard` maps the seeds that have answered to these addresses.
+    /// Takes the addresses to try now, at most `room`. `is_answered`: a seed is answering an open
+    /// attempt. `members` has the advertised addresses of the live members, and `heard` maps the
+    /// seeds that have answered to these addresses.
     pub(super) fn take(
         &mut self,
         now: Instant,
@@ -132,7 +135,8 @@ impl SeedSearch {
         let mut taken = BTreeSet::new();
         if count > 0 && !self.admitting.is_empty() {
             let heard = map_of(heard);
-            // A stranger that answers a ping becomes a member, but only a join brings the rest of its cluster at once.
+            // A stranger that answers a ping becomes a member, but only a join brings the rest of
+            // its cluster at once.
             let mut admitters = self.admitting.iter().filter_map(|seed| heard.get(seed));
             if self.pinged.is_empty() || admitters.any(|member| !self.known.contains(member)) {
                 self.known = set_of(members);

@@ -1,4 +1,5 @@
-//! Compares the published state with a full rebuild after every input, in a cluster with random faults.
+//! Compares the published state with a full rebuild after every input, in a cluster with random
+//! faults.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};

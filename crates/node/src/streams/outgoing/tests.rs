@@ -47,7 +47,8 @@ async fn answer_each_byte(mut peer: DuplexStream) {
     }
 }
 
-/// Connects to a silent peer in two seconds. Returns the seconds until the task ends, and its report.
+/// Connects to a silent peer in two seconds. Returns the seconds until the task ends, and its
+/// report.
 async fn ask_silent_peer(dial: Dial) -> (u64, Option<Outcome>) {
     let ((connection, _peer), start, mut outcome) = (connection().await, Instant::now(), None);
     let connect = async {

@@ -1,8 +1,8 @@
 //! Decides from what the test did, and from none of the node's rules, whether a node must doubt.
 //!
-//! A node must doubt if it has no sign that a peer has ended, and has heard nobody for a detection time (a period more
-//! if it is awake) or reached nobody for three. It must not doubt if it has long reached a peer, or could see every peer
-//! end. Otherwise either answer is right.
+//! A node must doubt if it has no sign that a peer has ended, and has heard nobody for a detection
+//! time (a period more if it is awake) or reached nobody for three. It must not doubt if it has
+//! long reached a peer, or could see every peer end. Otherwise either answer is right.
 
 use std::time::Duration;
 

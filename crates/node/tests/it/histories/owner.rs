@@ -1,4 +1,5 @@
-//! A program that follows `watch_ownership`. It reads only when it is woken, so a lost wake-up shows.
+//! A program that follows `watch_ownership`. It reads only when it is woken, so a lost wake-up
+//! shows.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ impl Owner {
         Owner { node, changes, woken, last: None, key: 0 }
     }
 
-    /// Whether the last item has the node's doubt, and agrees with `Node::owns` on the next few keys.
+    /// Whether the last item has the node's doubt, and agrees with `Node::owns` on the next few
+    /// keys.
     pub(super) fn agrees(&mut self) -> bool {
         let waker = Waker::from(Arc::clone(&self.woken));
         if self.woken.0.swap(false, Ordering::Relaxed) {

@@ -11,7 +11,8 @@ use super::steps::Step;
 use super::world::{Link, World, name};
 use super::{DETECTION, PERIOD, SETTLE, in_virtual_time};
 
-/// An agent with sessions may have heard only those just before a stall. It then doubts until a host answers.
+/// An agent with sessions may have heard only those just before a stall. It then doubts until a
+/// host answers.
 const CONTACT_AFTER_STALL: Duration = Duration::from_millis(3);
 
 /// What a healthy node must bear without any doubt.

@@ -24,17 +24,20 @@ pub(super) enum Wrong {
     RestartBehindFirewall,
     /// An isolated node without wills trusts no refusal, because a firewall may have sent it.
     SurvivorWithoutWills,
-    /// An agent that hears its own sessions is not isolated, so without wills it trusts a firewall's refusals.
+    /// An agent that hears its own sessions is not isolated, so without wills it trusts a
+    /// firewall's refusals.
     SessionsBehindFirewallWithoutWills,
     /// A node whose ban has just ended gives its peers a detection time to answer.
     BanEndsBehindCut,
     /// An isolated node accuses nobody, and expects each peer that it lists as live.
     DeadPeerStaysLive,
-    /// A peer takes its will back from a node that it declares failed, so the node cannot verify a later crash.
+    /// A peer takes its will back from a node that it declares failed, so the node cannot verify a
+    /// later crash.
     CrashAfterLongStall,
     /// A process that has met no peer saves no refusal, because a firewall may have sent it.
     UnsavedRefusal,
-    /// The state file drops a peer that leaves, so a node without seeds waits to be found by that peer.
+    /// The state file drops a peer that leaves, so a node without seeds waits to be found by that
+    /// peer.
     FoundsBesidePeerThatLeft,
 }
 
@@ -44,8 +47,8 @@ impl Wrong {
         self >= Wrong::LastOfItsSide
     }
 
-    /// How many of the first [`COUNTED_HISTORIES`] may show this. Each ceiling is the measured count,
-    /// so the long run fails if a known limit becomes more frequent.
+    /// How many of the first [`COUNTED_HISTORIES`] may show this. Each ceiling is the measured
+    /// count, so the long run fails if a known limit becomes more frequent.
     pub(super) fn histories_max(self) -> usize {
         match self {
             Wrong::LastOfItsSide => 91,

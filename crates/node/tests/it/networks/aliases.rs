@@ -29,10 +29,12 @@ async fn a_node_finds_a_second_cluster_among_many_aliases_of_the_first() {
         assert_eq!(joiner.members().live_len(), usize::from(size) + 3);
         let events = std::iter::from_fn(|| events.try_next());
         let joins = events.filter(|event| matches!(event, Event::Seed { .. })).count();
-        // Up to five joins begin before three aliases have admitted the node, and the second cluster needs one.
+        // Up to five joins begin before three aliases have admitted the node, and the second
+        // cluster needs one.
         assert!((3..=6).contains(&joins), "{answers_from_alias}: {joins}");
 
-        // A node does not gossip what its first joins bring, so some members may need a table exchange.
+        // A node does not gossip what its first joins bring, so some members may need a table
+        // exchange.
         sleep(Duration::from_secs(8)).await;
         for node in nodes.iter().chain([&second]) {
             assert_eq!(node.members().live_len(), usize::from(size) + 3, "{}", node.name());

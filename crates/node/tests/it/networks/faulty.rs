@@ -1,4 +1,5 @@
-//! The network in memory, with faults that depend on the kind, the size or the address of a message.
+//! The network in memory, with faults that depend on the kind, the size or the address of a
+//! message.
 
 use std::collections::VecDeque;
 use std::future::{Ready, pending, ready};

@@ -1,4 +1,5 @@
-//! Nodes behind proxies, address translation and load balancers, and on networks that carry only some messages.
+//! Nodes behind proxies, address translation and load balancers, and on networks that carry only
+//! some messages.
 
 mod aliases;
 mod faulty;

@@ -1,4 +1,5 @@
-//! A link of limited bandwidth between two sites, which streams share equally. Datagrams pass freely.
+//! A link of limited bandwidth between two sites, which streams share equally. Datagrams pass
+//! freely.
 
 use std::io;
 use std::net::SocketAddr;

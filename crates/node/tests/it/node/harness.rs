@@ -13,13 +13,15 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Protocol period of most nodes in these tests.
 pub(crate) const PERIOD: Duration = Duration::from_millis(100);
 
-/// Protocol period for tests in real time in which nothing may time out. The detection time is five periods.
+/// Protocol period for tests in real time in which nothing may time out. The detection time is five
+/// periods.
 pub(crate) const LONG_PERIOD: Duration = Duration::from_secs(5);
 
 /// Interval at which conditions are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The cluster of the calling test. Another test may get the port of a node that has stopped, and members still call it.
+/// The cluster of the calling test. Another test may get the port of a node that has stopped, and
+/// members still call it.
 pub(crate) fn cluster_name() -> String {
     std::thread::current().name().unwrap_or("tests").to_owned()
 }

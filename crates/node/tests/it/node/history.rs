@@ -20,8 +20,8 @@ async fn start_observer(path: &Path) -> Node {
     started(loopback_builder("observer").history_file(path)).await
 }
 
-/// Stops the observer for long enough to leave a gap in its history. The next observer begins at the host's wall clock,
-/// which must first catch up with virtual time.
+/// Stops the observer for long enough to leave a gap in its history. The next observer begins at
+/// the host's wall clock, which must first catch up with virtual time.
 async fn stop_observer(observer: Node) {
     observer.shutdown().await;
     let restart = UNIX_EPOCH + Duration::from_millis(observer.reliability().at_ms + 10);

@@ -1,4 +1,5 @@
-//! Starts nodes as [`harness`] does, but on a network in memory, so that a test can pause the clock.
+//! Starts nodes as [`harness`] does, but on a network in memory, so that a test can pause the
+//! clock.
 
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;

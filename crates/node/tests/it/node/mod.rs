@@ -1,4 +1,5 @@
-//! Tests of nodes on loopback sockets or in memory. `transports` lists those that run on each transport.
+//! Tests of nodes on loopback sockets or in memory. `transports` lists those that run on each
+//! transport.
 
 pub(crate) mod api;
 pub(crate) mod events;

@@ -172,7 +172,8 @@ async fn a_member_that_was_missing_before_a_full_restart_is_missing_at_once() {
     cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["c"])));
 }
 
-/// A member of an older release that returns later would give up its bans and parameters for a larger epoch.
+/// A member of an older release that returns later would give up its bans and parameters for a
+/// larger epoch.
 #[tokio::test(start_paused = true)]
 async fn the_missing_members_of_a_file_do_not_raise_the_epoch() {
     let (cluster, folder) = restart_after_a_failure().await;

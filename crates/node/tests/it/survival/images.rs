@@ -18,7 +18,8 @@ fn member(folder: &TempDir, name: &str) -> Builder {
     Node::builder("c").name(name).state_file(folder.path().join(name))
 }
 
-/// The files a, b and c are copies of that of a member which had a peer and has banned x. Returns that peer too.
+/// The files a, b and c are copies of that of a member which had a peer and has banned x. Returns
+/// that peer too.
 async fn image(network: &Network) -> (TempDir, Node) {
     let folder = tempfile::tempdir().expect("a folder");
     let peer = start(network, 8, Node::builder("c").name("peer")).await;

@@ -18,7 +18,8 @@ fn entries(node: &Node) -> usize {
     node.store().map("m", None).entries().len()
 }
 
-/// The store moves 1 MiB on each new stream, which takes six round trips of 10 ms. That is 140 Mbit/s.
+/// The store moves 1 MiB on each new stream, which takes six round trips of 10 ms. That is 140
+/// Mbit/s.
 fn limit_rate(cluster: &Cluster, hosts: &[&str]) {
     cluster.delay(Duration::from_millis(4), hosts, hosts);
 }

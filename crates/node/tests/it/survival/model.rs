@@ -1,5 +1,6 @@
-//! The table "What survives a restart" of `docs/upgrading.md`, checked against a model after random stops, kills, power
-//! cuts, starts, partitions, freezes, simultaneous commands and steps of clocks.
+//! The table "What survives a restart" of `docs/upgrading.md`, checked against a model after random
+//! stops, kills, power cuts, starts, partitions, freezes, simultaneous commands and steps of
+//! clocks.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -251,7 +252,8 @@ impl World {
         self.claims.entry(name).and_modify(|claim| claim.1 = Status::Left);
     }
 
-    /// A host is frozen or cut off for long enough to fail, while settings change and a member is forgotten.
+    /// A host is frozen or cut off for long enough to fail, while settings change and a member is
+    /// forgotten.
     async fn absence(&mut self, host: &str, is_frozen: bool) {
         self.correct_clock().await;
         self.log.push(format!("{host} is {}", if is_frozen { "frozen" } else { "cut off" }));
@@ -270,7 +272,8 @@ impl World {
         self.claims.insert(host.to_owned(), (self.lives[host], Status::Alive));
     }
 
-    /// A member with a new name comes and goes. Its file is from a cluster of its own, and must change nothing.
+    /// A member with a new name comes and goes. Its file is from a cluster of its own, and must
+    /// change nothing.
     async fn visit(&mut self, how: Stop) {
         let name = format!("worker{}", self.log.len());
         let (mut other, path) = (Cluster::new(0), self.path(&name));

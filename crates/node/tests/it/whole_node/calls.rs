@@ -1,4 +1,5 @@
-//! Calls: each runs at most once, only on the member that it names, and ends in time with a truthful result.
+//! Calls: each runs at most once, only on the member that it names, and ends in time with a
+//! truthful result.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -167,7 +168,8 @@ pub(super) fn flood(world: &mut World, caller: &Process, count: usize) {
     }
 }
 
-/// On a healthy network, other services answer at once although more calls are stuck than a node has room for.
+/// On a healthy network, other services answer at once although more calls are stuck than a node
+/// has room for.
 pub(super) async fn answer_while_handlers_are_stuck(world: &mut World) {
     let caller = world.any_process();
     flood(world, &caller, 300);

@@ -1,4 +1,5 @@
-//! The table "What ends when" in the docs of `Node`, row by row. The tests of `headcount-arbiter` check its leases.
+//! The table "What ends when" in the docs of `Node`, row by row. The tests of `headcount-arbiter`
+//! check its leases.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -64,7 +65,8 @@ async fn start() -> [Node; 3] {
     nodes.try_into().expect("three nodes")
 }
 
-/// Serves `work`, which takes longer than failure detection. Returns how many handlers have finished.
+/// Serves `work`, which takes longer than failure detection. Returns how many handlers have
+/// finished.
 fn serve_work(node: &Node) -> Arc<AtomicUsize> {
     let finished = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&finished);

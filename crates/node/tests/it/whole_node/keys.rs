@@ -1,4 +1,5 @@
-//! A member's own keys: readers see only states that the owner had, in order, and in the end the last one.
+//! A member's own keys: readers see only states that the owner had, in order, and in the end the
+//! last one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -107,7 +108,8 @@ pub(super) fn write_conditionally(process: &Process) {
     assert!(matches!(store.write_if(key, before, batch), Err(Error::Changed(_))));
 }
 
-/// The version of a writer's keys that a reader has. `None` unless the reader takes that process for the member.
+/// The version of a writer's keys that a reader has. `None` unless the reader takes that process
+/// for the member.
 fn version_at(reader: &Process, writer: &Process) -> Option<Option<usize>> {
     let state = reader.node.store().member(writer.node.name())?;
     writer.is(&state.member).then(|| state.keys.get(PROCESS).map(|stamp| numbers(stamp)[1]))

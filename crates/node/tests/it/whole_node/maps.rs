@@ -1,4 +1,5 @@
-//! Shared maps: the latest write wins, a deleted entry stays deleted, and `complete` waits for the whole transfer.
+//! Shared maps: the latest write wins, a deleted entry stays deleted, and `complete` waits for the
+//! whole transfer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ const ARCHIVE_ENTRIES: usize = 24;
 pub(super) struct Log {
     /// Each write with its process, its key, and whether it deletes. Its index is its time.
     writes: Vec<(usize, Key, bool)>,
-    /// Whether new members have been on their own for so long that they took themselves for the whole cluster.
+    /// Whether new members have been on their own for so long that they took themselves for the
+    /// whole cluster.
     were_all_new: Arc<AtomicBool>,
 }
 
@@ -76,7 +78,8 @@ pub(super) fn await_complete(world: &mut World, process: &Arc<Process>) {
         assert!(process.number == 0 || process.node.members().len() > 1, "{process} is alone");
         let joined = Instant::now();
         if process.node.store().complete().await.is_ok() && !has_archive(&process) {
-            // It may have been cut off from all that have the archive, in the company of other new members.
+            // It may have been cut off from all that have the archive, in the company of other new
+            // members.
             let may_lack = joined.elapsed() > 9 * SECOND || were_all_new.load(Ordering::Relaxed);
             assert!(may_lack, "{process} is complete without the archive");
             were_all_new.store(true, Ordering::Relaxed);
@@ -106,7 +109,8 @@ pub(super) fn differ(reader: &Process, other: &Process) -> Option<&'static str> 
 }
 
 impl Log {
-    /// A write of a process that still runs is replaced only by a later write. Others may have died with their writer.
+    /// A write of a process that still runs is replaced only by a later write. Others may have died
+    /// with their writer.
     pub(super) fn check_latest_wins(&self, running: &[Arc<Process>]) {
         let entries = entries(&running[0]);
         for (time, (writer, key, _)) in self.writes.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Members: events, watches and the owners of keys follow the member list, and all nodes agree in the end.
+//! Members: events, watches and the owners of keys follow the member list, and all nodes agree in
+//! the end.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,10 @@
-//! The whole node under a random schedule, in virtual time: calls, stuck handlers, writes up to the limits, messages,
-//! drains, leaves, evictions, crashes, restarts at reused addresses and network faults, all at once.
+//! The whole node under a random schedule, in virtual time: calls, stuck handlers, writes up to the
+//! limits, messages, drains, leaves, evictions, crashes, restarts at reused addresses and network
+//! faults, all at once.
 //!
-//! A run has rounds. Each begins with faults, during which the safety promises of `docs/state.md` and
-//! the docs of `Node` are checked after every step. Then the network heals, and the cluster must converge and deliver.
+//! A run has rounds. Each begins with faults, during which the safety promises of `docs/state.md`
+//! and the docs of `Node` are checked after every step. Then the network heals, and the cluster
+//! must converge and deliver.
 
 mod calls;
 mod endings;
@@ -81,7 +83,8 @@ async fn step(world: &mut World) {
     }
 }
 
-/// On a healthy network, everybody gets the last writes of a member that leaves, and none of its keys.
+/// On a healthy network, everybody gets the last writes of a member that leaves, and none of its
+/// keys.
 async fn leave_with_last_writes(world: &mut World) {
     let process = world.any_process();
     // Its earlier messages are old enough to make room.

@@ -108,7 +108,8 @@ impl World {
         self.tasks.spawn(task);
     }
 
-    /// Starts a process on a host that has none. Its name is one of two, so addresses are reused under other names.
+    /// Starts a process on a host that has none. Its name is one of two, so addresses are reused
+    /// under other names.
     async fn restart(&mut self, host: String) {
         if self.running().iter().any(|process| process.host == host) {
             return;

@@ -153,7 +153,8 @@ fn restart(world: &mut World, slot: usize) {
     }
 }
 
-/// The process notices that it is out of contact. Tables must converge however long it remembers that.
+/// The process notices that it is out of contact. Tables must converge however long it remembers
+/// that.
 fn lose_contact(world: &mut World, slot: usize) {
     let memory = [Duration::ZERO, Duration::from_secs(30), GRAVE_TTL][world.rng.random_range(0..3)];
     if let Some(process) = &mut world.slots[slot].process {

@@ -1,4 +1,5 @@
-//! Fixed schedules: a healed network partition, a forgotten failure, and a replaced process that returns.
+//! Fixed schedules: a healed network partition, a forgotten failure, and a replaced process that
+//! returns.
 
 use std::time::Duration;
 

@@ -1,22 +1,25 @@
 //! Measures this node's own link to a member: ten pings, half a period apart.
 //!
-//! With five acks the link is good: this node votes for the member, and shows it as reachable. With fewer acks:
+//! With five acks the link is good: this node votes for the member, and shows it as reachable. With
+//! fewer acks:
 //!
-//! - This node votes against the member if the link is clearly worse than its other links. Otherwise it cannot tell
-//!   whose fault the loss is, and abstains.
-//! - This node marks the member as unreachable if its other links work, or if no ack of any kind has arrived. Wherever
-//!   the fault is, no work gets through a dead link. Loss that congestion explains causes no mark.
+//! - This node votes against the member if the link is clearly worse than its other links.
+//!   Otherwise it cannot tell whose fault the loss is, and abstains.
+//! - This node marks the member as unreachable if its other links work, or if no ack of any kind
+//!   has arrived. Wherever the fault is, no work gets through a dead link. Loss that congestion
+//!   explains causes no mark.
 //!
-//! *Clearly worse* means a loss that is 40 percentage points above the loss on the other links. A node votes against a
-//! member only once its first unanswered ping is one detection time old, because a stalled member answers late
-//! (`stalls-twice`).
+//! *Clearly worse* means a loss that is 40 percentage points above the loss on the other links. A
+//! node votes against a member only once its first unanswered ping is one detection time old,
+//! because a stalled member answers late (`stalls-twice`).
 //!
-//! After heavy loss, five acks may be luck. The mark then ends only if at most one ping between them was lost, or after a
-//! second good measurement. A link that was cut needs no such proof, because it may heal onto a lossy network. That
-//! includes a lossy link whose first measurement got no ack. Nor is proof needed while the other links are lossy too.
+//! After heavy loss, five acks may be luck. The mark then ends only if at most one ping between
+//! them was lost, or after a second good measurement. A link that was cut needs no such proof,
+//! because it may heal onto a lossy network. That includes a lossy link whose first measurement got
+//! no ack. Nor is proof needed while the other links are lossy too.
 //!
-//! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first such answer do not
-//! count as lost (`unreachable-after-stalls-without-udp`).
+//! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first
+//! such answer do not count as lost (`unreachable-after-stalls-without-udp`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,8 +50,8 @@ const HEAVY_LOSS_ACKS_MAX: u32 = 3;
 /// A bad link loses this much more than the other links of the node.
 const LOSS_BEYOND: f64 = 0.4;
 
-/// Fewer of the latest pings do not show that this node has any good link. An observer of eight members pings each of
-/// them four times in 32 periods.
+/// Fewer of the latest pings do not show that this node has any good link. An observer of eight
+/// members pings each of them four times in 32 periods.
 const GOOD_LINK_PINGS_MIN: usize = 3;
 
 /// A measurement of this node's own link to a member.
@@ -61,10 +64,11 @@ struct Measurement {
     first_acked: Option<Time>,
     /// When the pings without an ack were sent, the oldest first.
     unanswered: Vec<Time>,
-    /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they count only if no
-    /// datagram passes at all. `None` once one has.
+    /// Acks that came late through a tunnel. A stream gets through a lossy link in the end, so they
+    /// count only if no datagram passes at all. `None` once one has.
     acked_late: Option<u32>,
-    /// How many of the unanswered pings are included in `acked_late`, because they preceded the tunnel.
+    /// How many of the unanswered pings are included in `acked_late`, because they preceded the
+    /// tunnel.
     before_tunnel: usize,
     /// Members that wait for the result.
     senders: Vec<QuerySender>,
@@ -133,7 +137,8 @@ impl Measurement {
         Step::Finish { acks }
     }
 
-    /// Counts the ack of the ping that was `sent` then. True if, with this ack, half of the pings are answered for certain.
+    /// Counts the ack of the ping that was `sent` then. True if, with this ack, half of the pings
+    /// are answered for certain.
     fn count_ack(&mut self, sent: Time, by_tunnel: bool, is_late: bool) -> bool {
         // The ping may belong to an earlier measurement.
         let Some(place) = self.unanswered.iter().position(|at| *at == sent) else { return false };
@@ -143,7 +148,8 @@ impl Measurement {
             self.acked_late = self.acked_late.map(|count| count + 1);
             return false;
         }
-        // The earlier pings were sent before this node knew that the link needs a tunnel, so they count like late acks.
+        // The earlier pings were sent before this node knew that the link needs a tunnel, so they
+        // count like late acks.
         if by_tunnel && self.acked == 0 {
             self.before_tunnel = place;
             self.acked_late = self.acked_late.map(|count| count + place as u32);
@@ -245,7 +251,8 @@ impl Links {
         }
     }
 
-    /// A ping of a measurement was answered. With half of them, the link is good whatever becomes of the others.
+    /// A ping of a measurement was answered. With half of them, the link is good whatever becomes
+    /// of the others.
     pub(in crate::detector) fn measurement_acked(
         &mut self,
         base: &mut Base<'_>,
@@ -331,21 +338,22 @@ impl Links {
             });
         }
 
-        // The fault may be over, also if a single ping was lost since. Without a new measurement, the member would stay
-        // unreachable until its next regular ping.
+        // The fault may be over, also if a single ping was lost since. Without a new measurement,
+        // the member would stay unreachable until its next regular ping.
         let has_one_loss =
             acks > 1 && measurement.lost_since_first_ack(cx.now) == 1 && !cx.is_congested(subject);
         let may_have_healed = has_one_loss || last_ack > measurement.unanswered.last().copied();
         Measured { life, finding, may_have_healed }
     }
 
-    /// Whether five acks may be luck. If the other links are lossy too, no link could give a better proof.
+    /// Whether five acks may be luck. If the other links are lossy too, no link could give a better
+    /// proof.
     fn needs_proof(&self, base: &Base<'_>, subject: MemberId) -> bool {
         base.records.state(subject).has_heavy_loss() && self.reaches_others_well(base, subject)
     }
 
-    /// Whether this node's links work, apart from those that are known to be bad. Otherwise several bad links would
-    /// hide each other.
+    /// Whether this node's links work, apart from those that are known to be bad. Otherwise several
+    /// bad links would hide each other.
     fn reaches_others_well(&self, base: &Base<'_>, subject: MemberId) -> bool {
         let counts = |id: MemberId| {
             id != subject
@@ -357,8 +365,8 @@ impl Links {
     }
 }
 
-/// Whether congestion explains the lost pings to this member and to others. Measuring and reporting all these links
-/// would keep the queue full.
+/// Whether congestion explains the lost pings to this member and to others. Measuring and reporting
+/// all these links would keep the queue full.
 pub(in crate::detector) fn is_behind_full_queue(
     cx: &Context<'_>,
     own: &OwnHistory,

@@ -1,4 +1,5 @@
-//! This node's own links: which live members are *unreachable* from here, and so get no work from this node.
+//! This node's own links: which live members are *unreachable* from here, and so get no work from
+//! this node.
 //!
 //! ```text
 //!   sweep.rs ── pings the members that this node does not observe
@@ -11,11 +12,14 @@
 //!                                              reach.rs reports it in this node's attributes
 //! ```
 //! # Rules
-//! - Only `silence.rs`, `measurement.rs` and `reach.rs` make a member unreachable. `../records/link_state.rs` holds the
-//!   result for each link, and says when it ends. `sweep.rs` only sends pings.
-//! - This part fails no member. It returns the result of a measurement, and the detector takes that to a link test.
+//! - Only `silence.rs`, `measurement.rs` and `reach.rs` make a member unreachable.
+//!   `../records/link_state.rs` holds the result for each link, and says when it ends. `sweep.rs`
+//!   only sends pings.
+//! - This part fails no member. It returns the result of a measurement, and the detector takes that
+//!   to a link test.
 //! - It borrows a [`Base`], and cannot reach the rest of the detector.
-//! - `../observers/mod.rs` gives the reason and the test of each rule, under "Unreachable members" and "Lossy links".
+//! - `../observers/mod.rs` gives the reason and the test of each rule, under "Unreachable members"
+//!   and "Lossy links".
 
 mod measurement;
 mod reach;
@@ -53,7 +57,8 @@ impl Links {
         self.sweep = Sweep::default();
     }
 
-    /// Drops what this node found at a member's old address. An unreachable member must still answer before it gets work.
+    /// Drops what this node found at a member's old address. An unreachable member must still
+    /// answer before it gets work.
     pub(super) fn member_moved(&mut self, now: Time, base: &mut Base<'_>, id: MemberId) {
         let was_unreachable = base.records.get(id).is_unreachable();
         base.records.forget(id);

@@ -10,8 +10,8 @@
 //!
 //! None of this is a status, and no member fails for it: a member that others reach is alive.
 //!
-//! The report is an attribute of the observer, because the member would have to refute a claim although
-//! it is not at fault.
+//! The report is an attribute of the observer, because the member would have to refute a claim
+//! although it is not at fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +102,8 @@ impl Reach {
     }
 }
 
-/// This node's report, sorted by id: the `silent` members, and then those whose links have been bad for longest.
+/// This node's report, sorted by id: the `silent` members, and then those whose links have been bad
+/// for longest.
 fn report(mut silent: Vec<MemberId>, mut bad_since: Vec<(Time, MemberId)>) -> Vec<MemberId> {
     bad_since.retain(|(_, id)| !silent.contains(id));
     sort(&mut bad_since);
@@ -119,7 +120,8 @@ impl LifeCycle for Reach {
 }
 
 impl Links {
-    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this node is isolated.
+    /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this
+    /// node is isolated.
     pub(in crate::detector) fn is_unreachable(&self, records: &Records, id: MemberId) -> bool {
         self.reach.alone || records.get(id).is_unreachable()
     }
@@ -209,8 +211,8 @@ impl Links {
         self.update_report(cx, base);
     }
 
-    /// This node hears a member again, which says nothing about the others. The detectors `swim` and `lifeguard` fail
-    /// the silent ones by themselves.
+    /// This node hears a member again, which says nothing about the others. The detectors `swim`
+    /// and `lifeguard` fail the silent ones by themselves.
     pub(in crate::detector) fn end_isolation(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
         if !std::mem::take(&mut self.reach.alone) {
             return;
@@ -249,7 +251,8 @@ impl Links {
             return;
         }
 
-        // Nobody has vouched for a silent subject, so the other members must hear of it without delay.
+        // Nobody has vouched for a silent subject, so the other members must hear of it without
+        // delay.
         let subjects = base.subjects.iter().copied();
         let silent = subjects.filter(|id| base.records.get(*id).is_overdue()).collect();
         let lasting = cx.now - cx.config.period * REPORT_AFTER;
@@ -265,8 +268,9 @@ impl Links {
         }
     }
 
-    /// A silent member that reports this node, and that no other node reports. It may have no observer on this side of the
-    /// cut. All members ping a reported member, which can overload a slow link, so only a node without another report adds it.
+    /// A silent member that reports this node, and that no other node reports. It may have no
+    /// observer on this side of the cut. All members ping a reported member, which can overload a
+    /// slow link, so only a node without another report adds it.
     fn silent_reporter(&self, cx: &Context<'_>, base: &Base<'_>) -> Option<MemberId> {
         let own_report = &cx.table.own_attributes().unreachable;
         let is_wanted =

@@ -1,5 +1,5 @@
-//! Marks a member as unreachable once it has been silent for too long, even without a verdict, so that this node stops
-//! routing work to it.
+//! Marks a member as unreachable once it has been silent for too long, even without a verdict, so
+//! that this node stops routing work to it.
 //!
 //! ```text
 //!   a ping ── an ack, or another member vouches ──> nothing to do
@@ -8,11 +8,11 @@
 //!
 //!   a peer reports a member, or a suspicion does not end ──> this node pings that member now and then
 //! ```
-//! A verdict needs a witness, and the rules in `../observers/lost_ping.rs` wait for one however long it takes. The rule here needs
-//! no peer and is no verdict: it changes no member table.
+//! A verdict needs a witness, and the rules in `../observers/lost_ping.rs` wait for one however
+//! long it takes. The rule here needs no peer and is no verdict: it changes no member table.
 //!
-//! Most nodes do not normally ping a given member, and must first hear of its silence. That is why the guarantee of
-//! completeness allows 12 detection times.
+//! Most nodes do not normally ping a given member, and must first hear of its silence. That is why
+//! the guarantee of completeness allows 12 detection times.
 
 use headcount_state::sort::sort;
 use headcount_state::{MemberId, Standing, Time};
@@ -24,17 +24,20 @@ use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::shared::context::Context;
 use crate::shared::pings::{LinkPing, Observation};
 
-/// Pings per period in the last detection time of a silence, while congestion control withholds the investigation's
-/// pings, queries and streams. A silence is evidence only if pings are sent.
+/// Pings per period in the last detection time of a silence, while congestion control withholds the
+/// investigation's pings, queries and streams. A silence is evidence only if pings are sent.
 const DECIDING_RECHECKS: u32 = 3;
 
-/// Further silent members that are pinged when an unreachable one answers. So a heal is found in a few round trips.
+/// Further silent members that are pinged when an unreachable one answers. So a heal is found in a
+/// few round trips.
 const RECHECKS_AFTER_ACK: usize = 2;
 
-/// The most such pings in one period. After an outage of the whole network, all members send them at once.
+/// The most such pings in one period. After an outage of the whole network, all members send them
+/// at once.
 const RECHECKS_MAX: usize = 256;
 
-/// For this many periods after a long silent member has answered, the other such members are due in every period.
+/// For this many periods after a long silent member has answered, the other such members are due in
+/// every period.
 const HASTY_PERIODS: u32 = 2;
 
 /// A reported member is pinged by at most about this many members in two detection times.
@@ -65,7 +68,8 @@ impl Links {
 
         self.change_link(base, id, LinkState::acked);
         self.healing.healed = Some(cx.now);
-        // The network may have healed for other members too. Those not pinged in this period are next.
+        // The network may have healed for other members too. Those not pinged in this period are
+        // next.
         if self.healing.rechecks < RECHECKS_MAX {
             self.healing.rechecks += RECHECKS_AFTER_ACK;
             let due = cx.now + base.timing.detection_time - base.timing.period;
@@ -82,7 +86,8 @@ impl Links {
         suspects: &[(MemberId, Time)],
     ) {
         self.healing.rechecks = 0;
-        // An isolated node shows all members as unreachable already, and `../observers/watch.rs` sends contact probes.
+        // An isolated node shows all members as unreachable already, and `../observers/watch.rs`
+        // sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
         if self.reach.is_alone() || !pings {
             return;
@@ -95,8 +100,8 @@ impl Links {
         self.sweep_links(cx, base);
     }
 
-    /// A vouch may have ended the silence of a member behind a cut. Unless this node observes that member, no ping would
-    /// then find the heal.
+    /// A vouch may have ended the silence of a member behind a cut. Unless this node observes that
+    /// member, no ping would then find the heal.
     fn follow_cut_links(&mut self, base: &mut Base<'_>, now: Time) {
         let forgotten = base.records.select(|record| {
             let state = &record.state;
@@ -110,7 +115,8 @@ impl Links {
         }
     }
 
-    /// Makes all long silent members due just after a heal. Otherwise each lost ping would cost a detection time.
+    /// Makes all long silent members due just after a heal. Otherwise each lost ping would cost a
+    /// detection time.
     fn hasten_after_heal(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
         if self.healing.healed < Some(cx.now - base.timing.period * HASTY_PERIODS)
             || self.spares_network(cx, base.timing)
@@ -130,7 +136,8 @@ impl Links {
             if !record.state.count_period(cx.now, base.timing) {
                 continue;
             }
-            // A sweep finds many members at once. If their pings stayed together, a heal would be found late.
+            // A sweep finds many members at once. If their pings stayed together, a heal would be
+            // found late.
             if record.state.is_swept() {
                 let periods =
                     base.timing.detection_time.div_duration_f64(base.timing.period) as u32;
@@ -160,8 +167,8 @@ impl Links {
         for (_, id) in silent.into_iter().take(count) {
             let record = base.records.entry(id);
             let is_overdue = record.is_overdue();
-            // Any wait shorter than a period makes the member due at the next periodic check. With a full period, timer
-            // jitter could make it miss that check.
+            // Any wait shorter than a period makes the member due at the next periodic check. With
+            // a full period, timer jitter could make it miss that check.
             let wait = if is_overdue { base.timing.detection_time } else { base.timing.floor() };
             record.state.schedule_ping(cx.now + wait);
 
@@ -171,8 +178,8 @@ impl Links {
                 && due <= cx.now
                 && end_of_wait < Some(cx.now + base.timing.detection_time);
             let is_swept = record.state.is_swept();
-            // The observers of a reported member investigate it already. If all members did, a member that half of
-            // them reach would be tested without end.
+            // The observers of a reported member investigate it already. If all members did, a
+            // member that half of them reach would be tested without end.
             let is_left_to_others =
                 (is_swept || self.reach.is_reported(id)) && !base.subjects.contains(&id);
 
@@ -188,8 +195,9 @@ impl Links {
         }
     }
 
-    /// Pings the members that peers report as unreachable, and suspects without a verdict. Each node has its own
-    /// period for that, and a longer interval in a large cluster. A member that answers is pinged every second time.
+    /// Pings the members that peers report as unreachable, and suspects without a verdict. Each
+    /// node has its own period for that, and a longer interval in a large cluster. A member that
+    /// answers is pinged every second time.
     fn ping_reported(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,7 +1,9 @@
-//! The sweep: a node with a bad link, or that others report, pings the members that it does not observe.
+//! The sweep: a node with a bad link, or that others report, pings the members that it does not
+//! observe.
 //!
-//! Links rarely fail alone: a wrong route or firewall rule cuts a host from a whole zone. Above nine members, a node never
-//! pings most members, and would keep sending work across such a cut. `silence.rs` marks the members that stay silent.
+//! Links rarely fail alone: a wrong route or firewall rule cuts a host from a whole zone. Above
+//! nine members, a node never pings most members, and would keep sending work across such a cut.
+//! `silence.rs` marks the members that stay silent.
 //!
 //! A burst of joins counts like a healed partition, so frequent bursts keep postponing the sweep.
 
@@ -18,14 +20,17 @@ use crate::shared::pings::{LinkPing, Observation};
 
 const PINGS_PER_PERIOD: usize = 16;
 
-/// The periods from one sweep to the next while a fault lasts, and if there is news of a further cut.
+/// The periods from one sweep to the next while a fault lasts, and if there is news of a further
+/// cut.
 const REPEAT_PERIODS: u32 = 120;
 const NEWS_PERIODS: u32 = 20;
 
-/// Both intervals apply once for every so many members, so that the mean rate does not grow with the cluster.
+/// Both intervals apply once for every so many members, so that the mean rate does not grow with
+/// the cluster.
 const MEMBERS_PER_INTERVAL: usize = 128;
 
-/// The periods without a sweep after many members have returned. Their reports are outdated, and their tables may fill a link.
+/// The periods without a sweep after many members have returned. Their reports are outdated, and
+/// their tables may fill a link.
 const MERGE_PERIODS: u32 = 30;
 
 #[derive(Clone, Debug, Default)]
@@ -94,7 +99,8 @@ impl Links {
 
         let has_bad_link = || base.records.iter().any(|(_, record)| record.state.is_bad());
         if !self.reach.is_reported(cx.table.own_id()) && !has_bad_link() {
-            // If all nodes resumed their sweeps after a congestion, they would fill the queue again.
+            // If all nodes resumed their sweeps after a congestion, they would fill the queue
+            // again.
             return self.sweep.cancel();
         }
         if self.spares_network(cx, base.timing) || !base.may_accuse(cx) {
@@ -115,7 +121,8 @@ impl Links {
         }
     }
 
-    /// Whether sweeps and the rules of `../observers/neighbor.rs` must wait: this node is congested, or a partition has just healed.
+    /// Whether sweeps and the rules of `../observers/neighbor.rs` must wait: this node is
+    /// congested, or a partition has just healed.
     pub(in crate::detector) fn spares_network(&self, cx: &Context<'_>, timing: &Timing) -> bool {
         cx.has_congestion() || self.sweep.follows_merge(cx.now, timing.period)
     }

@@ -1,14 +1,16 @@
-//! The period clock: nodes agree on the current period, so that one observer at a time pings a member.
+//! The period clock: nodes agree on the current period, so that one observer at a time pings a
+//! member.
 //!
 //! ```text
 //!   own time ──────────────────────────────────> reading, one period per T
 //!   readings of the last 8 senders ── median ──> slewed towards it, at most 5 %
 //!   alone, or back from isolation ─────────────> set to the first reading that is heard
 //! ```
-//! The clock keeps to its own time within 5 %, whatever others say. A node whose clock races, stands
-//! still or jumps neither speeds others up nor slows them down.
+//! The clock keeps to its own time within 5 %, whatever others say. A node whose clock races,
+//! stands still or jumps neither speeds others up nor slows them down.
 //!
-//! Of all datagrams only acks carry a reading: it takes 3 bytes, and one each period is fresh enough.
+//! Of all datagrams only acks carry a reading: it takes 3 bytes, and one each period is fresh
+//! enough.
 
 use std::time::Duration;
 
@@ -69,8 +71,8 @@ impl PeriodClock {
         steps.rem_euclid(WRAP) as u16
     }
 
-    /// When this share of a period will have passed. At least a quarter of a period from now, so that two
-    /// pings do not coincide after a correction.
+    /// When this share of a period will have passed. At least a quarter of a period from now, so
+    /// that two pings do not coincide after a correction.
     pub(crate) fn when(&self, now: Time, period: i64, share: f64) -> Time {
         let due = period * self.period_us + (self.period_us as f64 * share) as i64;
         let wait = (due - self.reading_us(now)).max(self.period_us / TURNS_APART);

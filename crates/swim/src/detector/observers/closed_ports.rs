@@ -1,14 +1,16 @@
 //! The verdict on a process whose will has ended.
 //!
-//! Silence never convicts here, because a proxy also ends streams in order, and the process behind it may be paused or
-//! have a bad link. Nor does a refused stream alone, which is what a restarting proxy gives. The host must refuse
-//! datagrams too. That takes no timeout, so it is as certain on a busy machine as on an idle one.
+//! Silence never convicts here, because a proxy also ends streams in order, and the process behind
+//! it may be paused or have a bad link. Nor does a refused stream alone, which is what a restarting
+//! proxy gives. The host must refuse datagrams too. That takes no timeout, so it is as certain on a
+//! busy machine as on an idle one.
 //!
-//! For the same reason, a node that keeps the will of a member objects when that member is to be failed early for a
-//! refused stream alone. A firewall that reloads, or a proxy in front of a paused process, looks the same.
+//! For the same reason, a node that keeps the will of a member objects when that member is to be
+//! failed early for a refused stream alone. A firewall that reloads, or a proxy in front of a
+//! paused process, looks the same.
 //!
-//! That objection lets a member survive a short firewall reload on its host. Without a will, two members that see the
-//! refusal and can still communicate declare the member failed.
+//! That objection lets a member survive a short firewall reload on its host. Without a will, two
+//! members that see the refusal and can still communicate declare the member failed.
 
 use std::net::SocketAddr;
 
@@ -37,13 +39,15 @@ impl FailureDetector {
         }
     }
 
-    /// The stream of a will has ended in order. An ack ends the port probe. A lost ping opens no investigation: a proxy
-    /// ends many streams at once, and on a lossy network each further investigation is a chance to be wrong.
+    /// The stream of a will has ended in order. An ack ends the port probe. A lost ping opens no
+    /// investigation: a proxy ends many streams at once, and on a lossy network each further
+    /// investigation is a chance to be wrong.
     pub(crate) fn will_ended(&mut self, cx: &mut Context<'_>, id: MemberId) {
         self.base().ping_subject(cx, id, Observation::Evidence);
     }
 
-    /// Both ports have refused since. Returns the claim of the failure, unless this node's condition is not normal.
+    /// Both ports have refused since. Returns the claim of the failure, unless this node's
+    /// condition is not normal.
     pub(crate) fn ports_closed(
         &mut self,
         cx: &Context<'_>,
@@ -72,7 +76,8 @@ impl FailureDetector {
         })
     }
 
-    /// Whether a failure must be verified in spite of its proof: it is old, or the process was heard later.
+    /// Whether a failure must be verified in spite of its proof: it is old, or the process was
+    /// heard later.
     pub(crate) fn proof_needs_verification(&self, cx: &Context<'_>, update: &Update) -> bool {
         let made = cx.now - update.age;
         let heard = cx.heartbeats.get(update.claim.id);

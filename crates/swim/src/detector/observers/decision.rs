@@ -1,4 +1,5 @@
-//! What follows a round of questions about a silent member: a pure function of the evidence and the time.
+//! What follows a round of questions about a silent member: a pure function of the evidence and the
+//! time.
 
 use std::time::Duration;
 
@@ -67,7 +68,8 @@ pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decisio
         if refusal.is_silent && refusal.is_witnessed && !refusal.is_disputed {
             return Decision::Fail(Reason::Refused);
         }
-        // If all firewalls reject for a moment, each node is alone with refusing ports. So the refusals must go on.
+        // If all firewalls reject for a moment, each node is alone with refusing ports. So the
+        // refusals must go on.
         let is_current = now.since(refusal.latest) < timing.detection_time;
         if refusal.is_silent && refusal.is_alone && !is_confirmed && is_current {
             let lasting = refusal.since + timing.detection_time;
@@ -79,7 +81,8 @@ pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decisio
         }
     }
 
-    // Silence proves nothing while the fault may be here. A suspicion that the cluster knows of still needs an end.
+    // Silence proves nothing while the fault may be here. A suspicion that the cluster knows of
+    // still needs an end.
     if !findings.may_accuse {
         return if findings.is_suspected { Decision::Postpone } else { Decision::Drop };
     }

@@ -10,19 +10,22 @@
 //!   link_test.rs      some vouch and some do not, or a suspicion was refuted: all vote on the link
 //!   closed_ports.rs   fast crash detection
 //! ```
-//! Two parts complete it. `../links/` finds the members that are unreachable from this node, and `../rejoin/` decides
-//! when this node returns after its own failure. Their rules are listed here too.
+//! Two parts complete it. `../links/` finds the members that are unreachable from this node, and
+//! `../rejoin/` decides when this node returns after its own failure. Their rules are listed here
+//! too.
 //!
-//! Begin with `lost_ping.rs`. `../timing.rs` has the durations, and the numbers that several files share.
-//! `docs/detection.md` states the guarantees. D is the detection time, and T the period.
+//! Begin with `lost_ping.rs`. `../timing.rs` has the durations, and the numbers that several files
+//! share. `docs/detection.md` states the guarantees. D is the detection time, and T the period.
 //!
-//! Only acks show that a member is alive, because a member that cannot receive may still send. A node that cannot trust its
-//! own condition (`../condition.rs`) withholds accusations, but never discards an ack.
+//! Only acks show that a member is alive, because a member that cannot receive may still send. A
+//! node that cannot trust its own condition (`../condition.rs`) withholds accusations, but never
+//! discards an ack.
 //!
 //! # Rules
-//! Each rule has its reason, and the test that fails without it: a scenario in `simulations/scenarios`, a regression in
-//! `simulations/regressions`, a row of `headcount-lab detect`, or a test in `crates/swim/tests/it`. A new rule needs
-//! such an entry, and replaces the rule that it improves on. `../records/link.rs` has the rules for ping timeouts, and
+//! Each rule has its reason, and the test that fails without it: a scenario in
+//! `simulations/scenarios`, a regression in `simulations/regressions`, a row of
+//! `headcount-lab detect`, or a test in `crates/swim/tests/it`. A new rule needs such an entry, and
+//! replaces the rule that it improves on. `../records/link.rs` has the rules for ping timeouts, and
 //! `trust.rs` says which observers are *credible*.
 //!
 //! ## Pinging
@@ -32,10 +35,12 @@
 //! - A stream is opened once to each subject.
 //!   - Why: Only a port that was open can prove a crash.
 //!   - Test: `blast-radius-mass-kill`.
-//! - If nobody vouches, the next members on the ring are pinged for 2 T; after a refusal in a small cluster, at once.
+//! - If nobody vouches, the next members on the ring are pinged for 2 T; after a refusal in a small
+//!   cluster, at once.
 //!   - Why: Their observers may be dead too.
 //!   - Test: `survivors-2-of-100`, `refusals-of-nine-ports`.
-//! - If all subjects are silent, or over three quarters unreachable, that search covers 64 members a period.
+//! - If all subjects are silent, or over three quarters unreachable, that search covers 64 members
+//!   a period.
 //!   - Why: Most members may be dead, or invented.
 //!   - Test: `survivors-2-of-100`, `ack-that-ends-a-silence`.
 //! - After 1.1 T without any message, two members are pinged.
@@ -58,7 +63,8 @@
 //! - The member that last vouched across a cut is asked too. Without one, random members are.
 //!   - Why: No observer may reach both sides.
 //!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
-//! - While reachable members keep vouching, random members are asked once in ten periods, and the last two vouchers in between.
+//! - While reachable members keep vouching, random members are asked once in ten periods, and the
+//!   last two vouchers in between.
 //!   - Why: Among many cuts, every investigation would ask random members.
 //!   - Test: `searches_are_ten_periods_apart_only_while_members_keep_vouching`.
 //! - If nobody answers, the questions are repeated, and late answers count.
@@ -71,11 +77,13 @@
 //! ## Accusing
 //! - A member is suspected only after D/2.
 //!   - Why: A brief stall causes no gossip.
-//!   - Test: `a_crashed_member_is_suspected_after_half_of_the_detection_time_and_failed_after_all_of_it`.
+//!   - Test:
+//!     `a_crashed_member_is_suspected_after_half_of_the_detection_time_and_failed_after_all_of_it`.
 //! - A suspicion lasts at least D/4.
 //!   - Why: The member can refute it.
 //!   - Test: `a_suspicion_can_be_refuted_for_a_while_however_old_the_last_ack_is`.
-//! - An observer that reaches a suspect, but not the accuser, forwards the suspicion to the suspect.
+//! - An observer that reaches a suspect, but not the accuser, forwards the suspicion to the
+//!   suspect.
 //!   - Why: Gossip may spend all its copies on cut links.
 //!   - Test: `the_members_of_a_chain_refute_in_time`.
 //! - The other observers reach a verdict slightly later.
@@ -87,13 +95,15 @@
 //! - If another process answers, the member fails after T/2, unless one vouches.
 //!   - Why: It may have moved, or share its address.
 //!   - Test: `a_member_fails_at_once_if_another_process_answers_at_its_address`.
-//! - A suppressed node accuses nobody. After 2 T without an ack, a node opens at most three inquiries.
+//! - A suppressed node accuses nobody. After 2 T without an ack, a node opens at most three
+//!   inquiries.
 //!   - Why: Its accusations only cause traffic.
 //!   - Test: `one-way-accuser-brief`, `half-cannot-send`.
 //! - After a stall, a node postpones its inquiries by D/25, or drops them and
 //!   restarts its verifications if the stall was longer than D.
 //!   - Why: Answers may wait in its socket, and older evidence is outdated.
-//!   - Test: `stalls-of-all-survivors`, `stall-during-a-verification`, `a_brief_stall_postpones_a_verification`.
+//!   - Test: `stalls-of-all-survivors`, `stall-during-a-verification`,
+//!     `a_brief_stall_postpones_a_verification`.
 //! - Only a node in normal condition names witnesses in a `silent` verdict.
 //!   - Why: Older releases would accept the verdict across a partition.
 //!   - Test: `the_verdicts_of_a_partitioned_node_name_no_witness`.
@@ -137,7 +147,8 @@
 //! - A node reports members that have been unreachable for 15 T. Only their observers investigate.
 //!   - Why: All views show a partial partition, with little traffic.
 //!   - Test: `gray-link-partial`.
-//! - A node without another report reports one silent member that reports it, unless another node does.
+//! - A node without another report reports one silent member that reports it, unless another node
+//!   does.
 //!   - Why: That member may have no observer on this side of the cut.
 //!   - Test: `a_zone_avoids_a_lost_host_that_it_does_not_observe`.
 //! - Reported members and lasting suspects are pinged every 2 D, or every 4 D while they answer.
@@ -145,20 +156,21 @@
 //!   - Test: `a_report_of_a_peer_only_makes_a_node_ping_the_member_itself`.
 //!
 //! ## Lossy links
-//! - A link test starts if one member vouches and two confirm, after a refuted suspicion, or if an observer finds its
-//!   link bad.
+//! - A link test starts if one member vouches and two confirm, after a refuted suspicion, or if an
+//!   observer finds its link bad.
 //!   - Why: The member may be lossy.
 //!   - Test: `gray-out-2-of-100`, `a_refuted_suspicion_starts_a_link_test`,
 //!     `an_observer_with_a_bad_link_starts_one_link_test`.
 //! - An observer measures its link to a silent member for which others vouch.
 //!   - Why: The link may be bad only from here.
 //!   - Test: `a_member_that_half_of_the_others_cannot_reach_stays_alive_and_is_reported`.
-//! - A link without any ack is marked whatever the node's other links lose. Links that are known to be bad do not count
-//!   against the node.
+//! - A link without any ack is marked whatever the node's other links lose. Links that are known to
+//!   be bad do not count against the node.
 //!   - Why: Several bad links would hide each other.
 //!   - Test: `ring`, `dead_links_hide_neither_each_other_nor_a_lossy_link`,
 //!     `two_lossy_members_of_five_are_marked_and_do_not_protect_each_other`.
-//! - A congested node that loses a fifth of its pings neither measures links for itself nor marks them.
+//! - A congested node that loses a fifth of its pings neither measures links for itself nor marks
+//!   them.
 //!   - Why: The pings and reports would keep the queue full.
 //!   - Test: `link-between-large-sites`.
 //! - If two thirds of the observers vote bad, 24 random members test.
@@ -170,16 +182,19 @@
 //! - A tester whose link is lossy, but not dead, does not count if it abstains.
 //!   - Why: Lossy members would protect each other.
 //!   - Test: `two_lossy_members_of_five_are_marked_and_do_not_protect_each_other`.
-//! - Queries and votes are repeated on a lossy link, and a missing vote still counts for the member.
+//! - Queries and votes are repeated on a lossy link, and a missing vote still counts for the
+//!   member.
 //!   - Why: The tester may be healthy, and the member's only neighbor.
 //!   - Test: `a_small_site_behind_a_lossy_link_stays`, `a_lost_vouch_does_not_expel_a_small_site`.
-//! - After heavy loss, a mark ends only with five acks almost in a row, or with two good measurements.
+//! - After heavy loss, a mark ends only with five acks almost in a row, or with two good
+//!   measurements.
 //!   - Why: Five acks may be luck.
 //!   - Test: `lossy_members_get_little_work_and_harm_no_healthy_member` of the simulator.
 //! - A node with a bad link, or that others report, pings all members.
 //!   - Why: It may have lost a whole zone.
 //!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
-//! - After a long silent member has answered, the other such members are pinged in each of two periods.
+//! - After a long silent member has answered, the other such members are pinged in each of two
+//!   periods.
 //!   - Why: The network may have healed onto a lossy link.
 //!   - Test: `a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time` of the simulator.
 //! - The sweep pauses during congestion and after a partition, and ends with its cause.
@@ -196,11 +211,12 @@
 //! - A verdict is accepted if this node has found the member silent too.
 //!   - Why: Verifying takes time.
 //!   - Test: `crash-1-of-8`.
-//! - Above 33 members, a node in normal condition accepts `refused` and `link` from two credible observers.
+//! - Above 33 members, a node in normal condition accepts `refused` and `link` from two credible
+//!   observers.
 //!   - Why: Verifying takes time.
 //!   - Test: `a_failure_is_known_to_nearly_all_within_milliseconds`.
-//! - A node accepts `silent` from two credible observers if it knew of the suspicion before the accuser sent its last
-//!   pings.
+//! - A node accepts `silent` from two credible observers if it knew of the suspicion before the
+//!   accuser sent its last pings.
 //!   - Why: Any partition had healed by then.
 //!   - Test: `a_zone_outage_is_known_in_seconds_and_few_verdicts_are_verified`.
 //! - `silent` is verified if any member has refuted within D.
@@ -211,9 +227,11 @@
 //!   - Test: `a_verdict_with_a_witnessed_suspicion_is_verified_if_the_member_was_heard`.
 //!
 //! ## Verifying
-//! - Two pings suffice if the suspicion could have been refuted, or if the accuser is credible and nothing is refuted.
+//! - Two pings suffice if the suspicion could have been refuted, or if the accuser is credible and
+//!   nothing is refuted.
 //!   - Why: Faster detection.
-//!   - Test: `a_crashed_member_is_suspected_after_half_of_the_detection_time_and_failed_after_all_of_it`,
+//!   - Test:
+//!     `a_crashed_member_is_suspected_after_half_of_the_detection_time_and_failed_after_all_of_it`,
 //!     `crash-50-of-100` (5 % slower).
 //! - A refusing port ends a verification early.
 //!   - Why: Faster detection.
@@ -226,8 +244,8 @@
 //!   - Test: `an_old_death_claim_is_dropped_if_the_member_answers_through_relays`.
 //!
 //! ## Rejoining
-//! - A member that failed for its link waits until the link is good, and longer after each outage. It pings all members
-//!   in turn.
+//! - A member that failed for its link waits until the link is good, and longer after each outage.
+//!   It pings all members in turn.
 //!   - Why: It would fail again, and it gets no gossip.
 //!   - Test: `gray-link-out`, `flip-flop-2-of-100`, `death-during-back-off-without-tcp`.
 //! - It waits only if it loses a fifth of its own pings.
@@ -236,8 +254,8 @@
 //! - A node that no ping reaches does not refute.
 //!   - Why: It would fail again.
 //!   - Test: `a_node_with_a_wrong_address_fails_once_and_returns_when_the_address_works`.
-//! - From its fourth outage in ten minutes, a member publishes `starting`, unless under half of its pool would then
-//!   serve.
+//! - From its fourth outage in ten minutes, a member publishes `starting`, unless under half of its
+//!   pool would then serve.
 //!   - Why: Each flap moves work and keys.
 //!   - Test: `flap-damping`, `flap-damping-most`, `flap-damping-last`.
 //! - At most a tenth of the members recover at a time.

@@ -1,9 +1,11 @@
-//! The common neighbor: a member that reaches both sides of a cut, and is asked in investigations besides the observers.
+//! The common neighbor: a member that reaches both sides of a cut, and is asked in investigations
+//! besides the observers.
 //!
-//! If only a few members reach both sides, most members have none of them as an observer. Nobody would vouch for such a
-//! member, and the other side would suspect it again after each refutation.
+//! If only a few members reach both sides, most members have none of them as an observer. Nobody
+//! would vouch for such a member, and the other side would suspect it again after each refutation.
 //!
-//! Without any common neighbor, only a refutation saves the member, so its observers forward the suspicion to it.
+//! Without any common neighbor, only a refutation saves the member, so its observers forward the
+//! suspicion to it.
 
 use std::time::Duration;
 
@@ -23,15 +25,17 @@ const CANDIDATES: usize = 8;
 /// The latest voucher is asked for this many periods after its last vouch.
 const KEPT_PERIODS: u32 = 60;
 
-/// While members keep vouching, searches are this many periods apart. Among many cuts, no single member reaches all sides,
-/// so every investigation would search. In between, the earlier voucher is asked instead.
+/// While members keep vouching, searches are this many periods apart. Among many cuts, no single
+/// member reaches all sides, so every investigation would search. In between, the earlier voucher
+/// is asked instead.
 const SEARCH_GAP_PERIODS: u32 = 10;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CommonNeighbor {
     /// The latest voucher: the member that last vouched for a member that is silent here, and when.
     voucher: Option<(MemberId, Time)>,
-    /// The previous voucher, however long ago it vouched. It may be the common neighbor of another cut.
+    /// The previous voucher, however long ago it vouched. It may be the common neighbor of another
+    /// cut.
     earlier_voucher: Option<MemberId>,
     /// When the latest voucher last found a member silent too.
     missed: Option<Time>,
@@ -83,7 +87,8 @@ impl CommonNeighbor {
 }
 
 impl FailureDetector {
-    /// Forwards a suspicion to the suspect if the accuser is unreachable. Gossip may spend all its copies on cut links.
+    /// Forwards a suspicion to the suspect if the accuser is unreachable. Gossip may spend all its
+    /// copies on cut links.
     pub(in crate::detector) fn forward_suspicion(
         &self,
         cx: &mut Context<'_>,

@@ -8,11 +8,12 @@
 //!          └─ silence ── this node may not accuse: abstain; otherwise ─> confirm
 //! ```
 //!
-//! A member that receives a query does not forward it, because each query would then cause eight more. It drops the
-//! query if the subject refutes meanwhile (`a_witness_does_not_confirm_a_silence_after_the_refutation`).
+//! A member that receives a query does not forward it, because each query would then cause eight
+//! more. It drops the query if the subject refutes meanwhile
+//! (`a_witness_does_not_confirm_a_silence_after_the_refutation`).
 //!
-//! Source addresses may differ from the advertised ones. The guarantee of completeness then still holds, as long as
-//! replies to those addresses arrive.
+//! Source addresses may differ from the advertised ones. The guarantee of completeness then still
+//! holds, as long as replies to those addresses arrive.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -90,7 +91,8 @@ impl LifeCycle for Queries {
     }
 
     fn member_changed(&mut self, change: &MemberChange) {
-        // A refutation ends the silence that was asked about. Confirming it later would support a false verdict.
+        // A refutation ends the silence that was asked about. Confirming it later would support a
+        // false verdict.
         if change.is_new_process() || change.claim.status() != Status::Suspect {
             self.forget(change.id);
         }
@@ -129,7 +131,8 @@ impl FailureDetector {
         query: Query,
     ) {
         let Query { nonce, subject, since, refused, link_test, by_tunnel } = query;
-        // The answer goes to the recorded address of a member, because a source address may be translated or forged.
+        // The answer goes to the recorded address of a member, because a source address may be
+        // translated or forged.
         let Some(address) = cx.table.peer_address(sender) else {
             cx.stats.queries_dropped += 1;
             return;
@@ -187,7 +190,8 @@ impl FailureDetector {
         }
     }
 
-    /// The subject answered a ping that was sent at this time: vouches for it to everyone who asked.
+    /// The subject answered a ping that was sent at this time: vouches for it to everyone who
+    /// asked.
     pub(crate) fn vouch_for(&mut self, cx: &mut Context<'_>, subject: MemberId, sent: Time) {
         self.records.entry(subject).last_query.take_if(|last| sent >= last.silent_since);
         for sender in self.queries.take_senders(subject, sent) {

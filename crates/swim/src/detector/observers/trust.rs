@@ -1,20 +1,21 @@
 //! Whether the verdict of another member is accepted at once, or verified first. [`weigh`] decides.
 //!
-//! A broken node that calls everybody failed removes no member that answers. No verdict is refused either, so no dead
-//! member stays alive for a node that knows other observers.
+//! A broken node that calls everybody failed removes no member that answers. No verdict is refused
+//! either, so no dead member stays alive for a node that knows other observers.
 //!
-//! The loss of a zone looks like a partition, and verifying each verdict at each node would take seconds. The
-//! danger is a verdict from the other side about a member on this side. Such a verdict is not accepted:
+//! The loss of a zone looks like a partition, and verifying each verdict at each node would take
+//! seconds. The danger is a verdict from the other side about a member on this side. Such a verdict
+//! is not accepted:
 //!
-//! 1. If the suspicion arrived before the accuser's last pings, the partition had healed by then. A member on this
-//!    side would have answered those pings, and there would be no verdict.
-//! 2. That argument fails if the partition is one-way or returns, or if the last round was unusually long. But then
-//!    accusations have reached running members, which refute them, and refutations are gossiped first. A dead zone
-//!    refutes nothing.
+//! 1. If the suspicion arrived before the accuser's last pings, the partition had healed by then. A
+//!    member on this side would have answered those pings, and there would be no verdict.
+//! 2. That argument fails if the partition is one-way or returns, or if the last round was
+//!    unusually long. But then accusations have reached running members, which refute them, and
+//!    refutations are gossiped first. A dead zone refutes nothing.
 //! 3. This side usually suspects the accuser too.
 //!
-//! An observer is *credible* if it is among the 32 members before the accused one, and this node has shown it as alive
-//! since the accused one fell silent.
+//! An observer is *credible* if it is among the 32 members before the accused one, and this node
+//! has shown it as alive since the accused one fell silent.
 
 use headcount_state::{Evidence, MemberId, Reason, Record, Status, Update};
 
@@ -36,11 +37,14 @@ struct Grounds {
     /// This node has found the member silent itself.
     is_silent_here: bool,
     has_bad_link: bool,
-    /// The cluster is large, and the accuser is an observer of the member that this node has had no reason to distrust.
+    /// The cluster is large, and the accuser is an observer of the member that this node has had no
+    /// reason to distrust.
     has_credible_accuser: bool,
-    /// So is another witness: of the suspicion before a verdict of silence, and otherwise of the verdict.
+    /// So is another witness: of the suspicion before a verdict of silence, and otherwise of the
+    /// verdict.
     has_credible_witness: bool,
-    /// Round trips are short. The age of a claim omits its time in transit, and a brief verification waits only briefly.
+    /// Round trips are short. The age of a claim omits its time in transit, and a brief
+    /// verification waits only briefly.
     is_fast: bool,
     /// The suspicion was known here before the accuser's last round of pings.
     was_suspected_in_time: bool,
@@ -66,7 +70,8 @@ fn weigh(grounds: &Grounds) -> Option<Length> {
         None => false,
     };
 
-    // When a partition heals, one of its many verdicts may match a ping that this node lost by chance.
+    // When a partition heals, one of its many verdicts may match a ping that this node lost by
+    // chance.
     if !is_contradicted && (is_supported || (grounds.is_silent_here && !is_disputed)) {
         None
     } else if grounds.was_refutable {
@@ -79,7 +84,8 @@ fn weigh(grounds: &Grounds) -> Option<Length> {
 }
 
 impl FailureDetector {
-    /// How long to verify a fresh verdict on a member with this record. `None`: it is accepted at once.
+    /// How long to verify a fresh verdict on a member with this record. `None`: it is accepted at
+    /// once.
     pub(in crate::detector) fn weigh_verdict(
         &self,
         cx: &Context<'_>,
@@ -97,7 +103,8 @@ impl FailureDetector {
         let confirmed = record.last_query.and_then(|query| query.confirmed);
         let suspected = self.suspicions.running_since(id, verdict.claim.version);
 
-        // An accuser that may be partitioned names no witness in a verdict of silence, which older releases rely on.
+        // An accuser that may be partitioned names no witness in a verdict of silence, which older
+        // releases rely on.
         let witnessed =
             if reason == Some(Reason::Silent) { held.evidence } else { verdict.evidence };
         let is_witness = |id| witnessed.is_some_and(|it: Evidence| it.witnesses.contains(id));
@@ -126,8 +133,9 @@ impl FailureDetector {
     }
 }
 
-/// The named members that observe the accused one, as this node sees the ring, and that it has shown as alive since the
-/// accused one fell silent. Otherwise a partition may have healed, and what the observer noticed was the partition.
+/// The named members that observe the accused one, as this node sees the ring, and that it has
+/// shown as alive since the accused one fell silent. Otherwise a partition may have healed, and
+/// what the observer noticed was the partition.
 fn credible_observers(
     cx: &Context<'_>,
     verdict: &Update,

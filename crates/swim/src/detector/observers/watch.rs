@@ -7,8 +7,8 @@
 //!        ├─ nobody vouches for a member ── search the ring for further silent ones
 //!        └─ nothing heard ── ping the members that were in contact last, and search the ring
 //! ```
-//! Each member is pinged once a period, by one of its observers, at a point of the period that its id
-//! fixes. So a crash is noticed after half a period on average.
+//! Each member is pinged once a period, by one of its observers, at a point of the period that its
+//! id fixes. So a crash is noticed after half a period on average.
 
 use std::time::Duration;
 
@@ -27,8 +27,8 @@ use crate::timers::Timer;
 /// Streams that are opened to new subjects in one period, to learn whether their ports accept them.
 const STREAM_CHECKS_PER_PERIOD: usize = 2;
 
-/// Members that a wide search pings in one period. So a few survivors of 100 find each other before they are
-/// suppressed.
+/// Members that a wide search pings in one period. So a few survivors of 100 find each other before
+/// they are suppressed.
 const WIDE_SEARCH: usize = 64;
 
 /// Which members this node observes, and when.
@@ -61,15 +61,16 @@ impl Watch {
         }
     }
 
-    /// The period that begins: the one for which the timer was set, although the clock may have been
-    /// corrected a little since.
+    /// The period that begins: the one for which the timer was set, although the clock may have
+    /// been corrected a little since.
     fn period(&self, now: Time) -> i64 {
         let running = self.clock.period(now);
         self.next_period.filter(|next| running.abs_diff(*next) <= 1).unwrap_or(running)
     }
 
-    /// The member to ping in this period. Nodes agree on the period only modulo [`OBSERVERS`], so the turn must not
-    /// depend on more. Otherwise the turns of a small cluster would coincide, and leave periods without a ping.
+    /// The member to ping in this period. Nodes agree on the period only modulo [`OBSERVERS`], so
+    /// the turn must not depend on more. Otherwise the turns of a small cluster would coincide, and
+    /// leave periods without a ping.
     fn subject(&self, period: i64) -> Option<MemberId> {
         subject_of_period(&self.subjects, period.rem_euclid(OBSERVERS as i64))
     }
@@ -129,8 +130,8 @@ impl FailureDetector {
         }
     }
 
-    /// Pings a silent member by stream. One that never answered gets few streams, because a stranger may
-    /// have invented it to direct them at somebody.
+    /// Pings a silent member by stream. One that never answered gets few streams, because a
+    /// stranger may have invented it to direct them at somebody.
     pub(super) fn try_port(&mut self, cx: &mut Context<'_>, id: MemberId, purpose: Observation) {
         let link = &mut self.records.entry(id).link;
         if link.acked.is_some() || link.may_check_stream(cx.now, self.timing.period) {
@@ -143,8 +144,9 @@ impl FailureDetector {
         self.records.answer_time(cx, &self.timing, id)
     }
 
-    /// The same, but at most what this node's links usually need. A verdict takes several rounds of questions, which
-    /// must not each wait as long as the member used to stall. A later ack still ends the investigation.
+    /// The same, but at most what this node's links usually need. A verdict takes several rounds of
+    /// questions, which must not each wait as long as the member used to stall. A later ack still
+    /// ends the investigation.
     pub(super) fn usual_answer_time(&self, cx: &Context<'_>, id: MemberId) -> Duration {
         let usual = self.timing.ceiling().max(self.records.mean_round_trip() * 2);
         self.answer_time(cx, id).min(usual)
@@ -155,8 +157,8 @@ impl FailureDetector {
         self.records.link(id).short_timeout(&self.timing)
     }
 
-    /// Opens streams to subjects that have not answered over one yet. In a small cluster to all other
-    /// members: if most processes die they become subjects at once, and then it is too late.
+    /// Opens streams to subjects that have not answered over one yet. In a small cluster to all
+    /// other members: if most processes die they become subjects at once, and then it is too late.
     fn check_streams(&mut self, cx: &mut Context<'_>) {
         let state = Some(cx.table.summary().sync);
         if self.watch.streams_checked == state {
@@ -184,9 +186,10 @@ impl FailureDetector {
         self.watch.streams_checked = state.filter(|_| all);
     }
 
-    /// Pings the next members on the ring that are not being dealt with, because their observers may be gone too. If
-    /// all subjects are silent or over three quarters unreachable, most members may be dead, cut off or invented by a
-    /// stranger. Then the search is wider, and includes every member that has answered before.
+    /// Pings the next members on the ring that are not being dealt with, because their observers
+    /// may be gone too. If all subjects are silent or over three quarters unreachable, most members
+    /// may be dead, cut off or invented by a stranger. Then the search is wider, and includes every
+    /// member that has answered before.
     pub(super) fn search(&mut self, cx: &mut Context<'_>) {
         let is_suppressed = self.condition(cx) == Condition::Suppressed;
         let subjects = &self.watch.subjects;
@@ -205,7 +208,8 @@ impl FailureDetector {
         let lately = cx.now - self.timing.patience();
         let is_new = |id: &MemberId| {
             let record = self.records.get(*id);
-            // Such a node opens no investigation for a missed ping. A member that it hears may yet answer.
+            // Such a node opens no investigation for a missed ping. A member that it hears may yet
+            // answer.
             let is_futile = is_suppressed
                 || (is_unanswered && cx.heartbeats.get(*id).is_none_or(|it| it.at < lately));
             let is_dealt_with = record.has_inquiry() || (is_futile && record.is_missed());
@@ -226,8 +230,9 @@ impl FailureDetector {
         is_unvouched || record.is_overdue() || self.suspicions.contains(id)
     }
 
-    /// Sets the timer for [`FailureDetector::send_contact_probes`]. The answer must come before this node is
-    /// suppressed. Otherwise a node that reaches few members would drop its investigations again and again.
+    /// Sets the timer for [`FailureDetector::send_contact_probes`]. The answer must come before
+    /// this node is suppressed. Otherwise a node that reaches few members would drop its
+    /// investigations again and again.
     pub(crate) fn set_contact_probe_timer(&self, cx: &mut Context<'_>) {
         let watches = cx.has_observers() && cx.table.is_member();
         let due = (cx.last_heard + self.timing.silence()).max(self.watch.next_contact_probe);
@@ -235,7 +240,8 @@ impl FailureDetector {
             .set(Timer::ContactProbe, (watches && !cx.peers.is_empty()).then_some(due.max(cx.now)));
     }
 
-    /// This node has heard nobody for a while: pings the member that it was in contact with last, and another one.
+    /// This node has heard nobody for a while: pings the member that it was in contact with last,
+    /// and another one.
     pub(crate) fn send_contact_probes(&mut self, cx: &mut Context<'_>) {
         self.watch.next_contact_probe = cx.now + self.timing.period;
         let may_answer = |id: MemberId| !self.records.link(id).is_silent();

@@ -1,4 +1,5 @@
-//! The state of the investigation of a silent member. `../observers/lost_ping.rs` takes it from stage to stage.
+//! The state of the investigation of a silent member. `../observers/lost_ping.rs` takes it from
+//! stage to stage.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ pub(crate) struct Round {
     pub(crate) vouched: usize,
     pub(crate) confirmed: Vec<MemberId>,
     pub(crate) refused: usize,
-    /// Nobody answered in time, so the round goes on: the questions are repeated, and late answers count.
+    /// Nobody answered in time, so the round goes on: the questions are repeated, and late answers
+    /// count.
     pub(crate) is_extended: bool,
 }
 
@@ -59,7 +61,8 @@ pub(crate) struct Investigation {
     pub(crate) round: Round,
     /// Whether a round ended in which nobody vouched.
     pub(crate) is_unvouched: bool,
-    /// A member that keeps the subject's will has objected to a verdict from a refused connection alone.
+    /// A member that keeps the subject's will has objected to a verdict from a refused connection
+    /// alone.
     pub(crate) is_refusal_disputed: bool,
 }
 
@@ -85,8 +88,8 @@ impl Investigation {
         self.round.nonce == nonce
     }
 
-    /// Counts an opinion in the current round. Returns whether the round is over: every answer is there, or the last
-    /// round is decided.
+    /// Counts an opinion in the current round. Returns whether the round is over: every answer is
+    /// there, or the last round is decided.
     pub(crate) fn count(&mut self, now: Time, from: MemberId, opinion: Opinion) -> bool {
         let round = &mut self.round;
         let Some(place) = round.asked.iter().position(|asked| *asked == from) else { return false };
@@ -116,7 +119,8 @@ pub(crate) struct Opinion {
     pub(crate) finding: Finding,
     /// How long ago the subject last answered that member.
     pub(crate) last_ack_age: Duration,
-    /// That member saw the subject's port refuse a stream. With an abstention: it does not take that for a death.
+    /// That member saw the subject's port refuse a stream. With an abstention: it does not take
+    /// that for a death.
     pub(crate) refused: bool,
 }
 

@@ -1,12 +1,12 @@
 //! The link to a member that this node pings: latency, loss, and whether its port accepts streams.
 //!
-//! A ping's timeout is the smoothed round-trip time plus four deviations, and at least D/25, for the detection time D
-//! and the period T. The scenario in parentheses fails without the rule.
+//! A ping's timeout is the smoothed round-trip time plus four deviations, and at least D/25, for
+//! the detection time D and the period T. The scenario in parentheses fails without the rule.
 //!
-//! - The timeout's cap is the larger of 0.6 T and three round trips. If three round trips exceed 2 T, the cap is the
-//!   larger of 2 T and 1.5 round trips (`link-slower-than-two-periods`).
-//! - During queries, the cap is the larger of 0.6 T and two mean round trips of all links, so that a member's earlier
-//!   stalls do not delay its verdict (`stalls-slow-the-detection`).
+//! - The timeout's cap is the larger of 0.6 T and three round trips. If three round trips exceed
+//!   2 T, the cap is the larger of 2 T and 1.5 round trips (`link-slower-than-two-periods`).
+//! - During queries, the cap is the larger of 0.6 T and two mean round trips of all links, so that
+//!   a member's earlier stalls do not delay its verdict (`stalls-slow-the-detection`).
 //! - An ack counts up to D after its ping, so that the timeout can follow a sudden rise
 //!   (`links-that-jump-past-two-periods`).
 //! - The timeout is reset if all acks within the last D were eight times faster than the mean
@@ -27,13 +27,15 @@ use crate::detector::timing::{COMMON_LOSS, DATAGRAMS_LOST, Timing};
 /// Unanswered datagrams in a row before a refused port counts.
 const FAILED_DATAGRAMS: u8 = 2;
 
-/// Unanswered datagrams in a row, without an answer over a stream, that show an outage of both protocols.
+/// Unanswered datagrams in a row, without an answer over a stream, that show an outage of both
+/// protocols.
 const OUTAGE_DATAGRAMS: u8 = DATAGRAMS_LOST / 2;
 
 /// Periods before an unanswered stream is tried again. Doubles with each attempt.
 const STREAM_CHECK_PERIODS: u32 = 8;
 
-/// The wait between attempts doubles at most this many times, so that a node without UDP reconnects within minutes.
+/// The wait between attempts doubles at most this many times, so that a node without UDP reconnects
+/// within minutes.
 const STREAM_CHECK_DOUBLINGS_MAX: u8 = 4;
 
 /// The number of arrivals from which phi is computed.
@@ -55,8 +57,8 @@ pub(crate) struct LinkRecord {
     pub(crate) loss: LossScore,
     /// Since when all acks have been far faster than the mean.
     fast_since: Option<Time>,
-    /// When the latest ping was sent that the peer answered. Other frames do not count, because a member
-    /// that cannot receive still sends.
+    /// When the latest ping was sent that the peer answered. Other frames do not count, because a
+    /// member that cannot receive still sends.
     pub(crate) acked: Option<Time>,
     /// When a datagram of the peer last arrived.
     pub(crate) datagram: Option<Time>,
@@ -67,7 +69,8 @@ pub(crate) struct LinkRecord {
     failed: u8,
     /// Unanswered datagrams in a row, whatever streams say.
     lost: u8,
-    /// How many of these were lost in an outage of both protocols, and so say nothing about a firewall.
+    /// How many of these were lost in an outage of both protocols, and so say nothing about a
+    /// firewall.
     lost_in_outage: u8,
     /// When a stream may be tried again, if none was answered yet.
     stream_check_at: Time,
@@ -132,9 +135,10 @@ impl LinkRecord {
         answer.count(&mut self.meter);
     }
 
-    /// Discards the measurements of a slow link once its acks have taken far less time for a detection time. An observer
-    /// pings a member only every eight periods, so the mean would keep the timeouts long for minutes. A single fast ack
-    /// is not enough, because it also occurs between repeated stalls.
+    /// Discards the measurements of a slow link once its acks have taken far less time for a
+    /// detection time. An observer pings a member only every eight periods, so the mean would keep
+    /// the timeouts long for minutes. A single fast ack is not enough, because it also occurs
+    /// between repeated stalls.
     pub(crate) fn end_slow_phase(&mut self, now: Time, took: Duration, timing: &Timing) {
         let is_fast = self.meter.round_trip().mean() > Some(took * RECOVERED_FACTOR);
         self.fast_since = self.fast_since.or(Some(now)).filter(|_| is_fast);
@@ -152,8 +156,8 @@ impl LinkRecord {
         self.trend.in_time(false);
     }
 
-    /// Whether to try a stream to a peer that has not answered over one yet. Each attempt doubles the
-    /// wait.
+    /// Whether to try a stream to a peer that has not answered over one yet. Each attempt doubles
+    /// the wait.
     pub(crate) fn may_check_stream(&mut self, now: Time, period: Duration) -> bool {
         if now < self.stream_check_at {
             return false;
@@ -173,11 +177,12 @@ impl LinkRecord {
         self.timeout_from(timing.short_floor(), timing)
     }
 
-    /// The upper limit of both. A ping through a tunnel gets this long, because its connection must open first.
+    /// The upper limit of both. A ping through a tunnel gets this long, because its connection must
+    /// open first.
     ///
-    /// Repeated stalls of the peer raise the mean and the deviation, so a long timeout stays close to the mean. That is
-    /// enough for a steadily slow link. A lower limit would start investigations of an overloaded peer, whose pings add
-    /// to its load.
+    /// Repeated stalls of the peer raise the mean and the deviation, so a long timeout stays close
+    /// to the mean. That is enough for a steadily slow link. A lower limit would start
+    /// investigations of an overloaded peer, whose pings add to its load.
     pub(crate) fn longest_timeout(&self, timing: &Timing) -> Duration {
         let mean = self.meter.round_trip().mean().unwrap_or_default();
         timing.patience().clamp(mean * 3 / 2, mean * 3).max(timing.ceiling())
@@ -193,7 +198,8 @@ impl LinkRecord {
         self.lost
     }
 
-    /// Whether the peer has answered over a stream since its last ack in a datagram, and a datagram was lost before.
+    /// Whether the peer has answered over a stream since its last ack in a datagram, and a datagram
+    /// was lost before.
     pub(crate) fn needed_stream(&self) -> bool {
         self.lost > self.failed
     }
@@ -230,8 +236,8 @@ impl LinkRecord {
         self.failed >= FAILED_DATAGRAMS
     }
 
-    /// Whether the process is gone: its port, which used to answer, refuses streams, and datagrams stay
-    /// unanswered.
+    /// Whether the process is gone: its port, which used to answer, refuses streams, and datagrams
+    /// stay unanswered.
     pub(crate) fn is_refused(&self) -> bool {
         self.refuses() && self.is_silent()
     }
@@ -280,7 +286,8 @@ impl Answer {
     /// Adds the round trip of a datagram to a meter.
     pub(crate) fn count(self, meter: &mut LinkMeter) {
         // A peer that stood still answers much later. That is not the latency of its link. But the
-        // timeout must be able to grow, or every ping over a link that became slower counts as lost.
+        // timeout must be able to grow, or every ping over a link that became slower counts as
+        // lost.
         let counts = self.took.min(self.timeout * 3 / 2);
         match self.took > self.timeout {
             _ if self.by_stream => {}
@@ -291,7 +298,8 @@ impl Answer {
 }
 
 impl Records {
-    /// The peers for which it changed whether datagrams pass, as far as this node noticed since `lately`.
+    /// The peers for which it changed whether datagrams pass, as far as this node noticed since
+    /// `lately`.
     pub(crate) fn changed_datagrams(&mut self, lately: Time) -> Vec<(MemberId, DatagramPath)> {
         let is_usual = |link: &LinkRecord| link.lost < DATAGRAMS_LOST && !link.datagrams_lost;
         let links = || self.iter().map(|(_, record)| &record.link);

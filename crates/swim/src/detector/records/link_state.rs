@@ -1,8 +1,8 @@
 //! When this node's link to a member becomes unreachable, and when that ends.
 //!
-//! An unreachable member gets no work from this node, but stays alive. There are two independent causes: an **overdue
-//! silence** and a **bad link**. The member is reachable only while neither holds. D is the detection time. Only the
-//! detector `observers` keeps this state.
+//! An unreachable member gets no work from this node, but stays alive. There are two independent
+//! causes: an **overdue silence** and a **bad link**. The member is reachable only while neither
+//! holds. D is the detection time. Only the detector `observers` keeps this state.
 //!
 //! # Silence
 //! ```text
@@ -11,9 +11,10 @@
 //!    │ └─── vouched ────┘   └── almost 3 D ───┴──> Overdue: UNREACHABLE
 //!    └───── acked, at any stage
 //! ```
-//! One ack of the member itself ends any silence. Another member's vouch ends only a `Waiting` one. A silence is overdue
-//! at once (`await_ack`) after this node was isolated, after an unreachable member has changed its address, and on a cut
-//! link that nothing else would ping. `../links/silence.rs` sends the pings.
+//! One ack of the member itself ends any silence. Another member's vouch ends only a `Waiting` one.
+//! A silence is overdue at once (`await_ack`) after this node was isolated, after an unreachable
+//! member has changed its address, and on a cut link that nothing else would ping.
+//! `../links/silence.rs` sends the pings.
 //!
 //! # Quality
 //! ```text
@@ -21,17 +22,20 @@
 //!     ^                                                         │
 //!     └───────── enough_acks, or measurement_passed ────────────┘
 //! ```
-//! A measurement (`../links/measurement.rs`) sends ten pings, and passes with five acks. A link is measured in a link
-//! test, and if others vouch for a member that misses this node's pings. The link is *to blame* if no ack arrived or
-//! this node's other links work, unless congestion explains the loss.
+//! A measurement (`../links/measurement.rs`) sends ten pings, and passes with five acks. A link is
+//! measured in a link test, and if others vouch for a member that misses this node's pings. The
+//! link is *to blame* if no ack arrived or this node's other links work, unless congestion explains
+//! the loss.
 //!
-//! One ack does not make a bad link usable. It starts another measurement, as do 30 periods without one. The link is
-//! usable from the fifth ack of that measurement. The exception is [`LinkFault::HeavyLoss`] while the other links work:
-//! if more than one ping between the five acks was lost, a second measurement must get five acks too.
+//! One ack does not make a bad link usable. It starts another measurement, as do 30 periods without
+//! one. The link is usable from the fifth ack of that measurement. The exception is
+//! [`LinkFault::HeavyLoss`] while the other links work: if more than one ping between the five acks
+//! was lost, a second measurement must get five acks too.
 //!
 //! # Outside this type
-//! The state is dropped if the member restarts or is no longer live, and if the detector settings change. A node that has
-//! been isolated for D shows all members as unreachable, whatever their links' states (`../links/reach.rs`).
+//! The state is dropped if the member restarts or is no longer live, and if the detector settings
+//! change. A node that has been isolated for D shows all members as unreachable, whatever their
+//! links' states (`../links/reach.rs`).
 
 use headcount_state::Time;
 
@@ -58,7 +62,8 @@ struct Silence {
     /// When the first of them was sent.
     since: Time,
     next_ping: Time,
-    /// Periods in which the member was due for another ping. A process that was paused has not had them.
+    /// Periods in which the member was due for another ping. A process that was paused has not had
+    /// them.
     periods_due: u8,
 }
 
@@ -103,7 +108,8 @@ impl LinkState {
     }
 }
 
-/// The silence. Transitions to and from `Overdue` must run in `Records::change_state`, which counts such members.
+/// The silence. Transitions to and from `Overdue` must run in `Records::change_state`, which counts
+/// such members.
 impl LinkState {
     /// A silence begins, unless one is running.
     pub(crate) fn pinged(&mut self, now: Time, next_ping: Time) {
@@ -192,8 +198,8 @@ impl LinkState {
         }
     }
 
-    /// A measurement has ended with at least five acks. It `has_healed` if no ping was lost after the first ack, and
-    /// `needs_proof` if the acks may be luck.
+    /// A measurement has ended with at least five acks. It `has_healed` if no ping was lost after
+    /// the first ack, and `needs_proof` if the acks may be luck.
     pub(crate) fn measurement_passed(&mut self, has_healed: bool, needs_proof: bool) {
         self.has_failed_measurement = false;
 

@@ -1,14 +1,16 @@
 //! Whether a link keeps losing pings. The result is advisory: the failure detector does not use it.
 //!
-//! This is a cumulative sum test (Page, 1954). Its score drifts upward on a link that loses more than a fifth of its
-//! pings. With 2 % packet loss in each direction, it reaches the limit less than once in ten million pings.
+//! This is a cumulative sum test (Page, 1954). Its score drifts upward on a link that loses more
+//! than a fifth of its pings. With 2 % packet loss in each direction, it reaches the limit less
+//! than once in ten million pings.
 
 use crate::config::OBSERVERS;
 
 /// What a lost ping adds to the score. An ack subtracts 1.
 const LOSS_WEIGHT: u8 = 4;
 
-/// Only the first lost pings in a row count, because an outage says nothing about the link after it.
+/// Only the first lost pings in a row count, because an outage says nothing about the link after
+/// it.
 const COUNTED_IN_A_ROW: u8 = 3;
 
 /// The score at which a link becomes lossy. It takes at least three separate runs of lost pings.
@@ -17,7 +19,8 @@ const LOSSY_SCORE: u8 = 24;
 /// This many acks in a row show that a lossy link has healed.
 const HEALED_ACKS: u8 = 12;
 
-/// A score ends after this many periods without an ack. An observer pings a member six times in that time.
+/// A score ends after this many periods without an ack. An observer pings a member six times in
+/// that time.
 pub(super) const EXPIRY_PERIODS: u32 = 6 * OBSERVERS as u32;
 
 /// The evidence that one link is lossy.

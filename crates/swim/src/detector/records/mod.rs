@@ -6,8 +6,8 @@
 //!     └── an ack, at any stage      └─ three detection times ──> unreachable                │
 //!   any stage ── the verdict of another member is unconfirmed ──> verifying ────────────────┘
 //! ```
-//! All evidence belongs to one process at one address. The record ends when either changes, and when the member is no
-//! longer live.
+//! All evidence belongs to one process at one address. The record ends when either changes, and
+//! when the member is no longer live.
 
 pub(crate) mod investigation;
 pub(crate) mod link;
@@ -33,7 +33,8 @@ use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::timers::{Timer, Timers};
 
-/// At most this many records of members without an open case: those of the subjects, and some others.
+/// At most this many records of members without an open case: those of the subjects, and some
+/// others.
 pub(crate) const HEARD_MAX: usize = 64;
 
 /// What this node is doing about a member.
@@ -181,7 +182,8 @@ impl Records {
         answered.max_by_key(|(_, record)| record.link.acked).map(|(id, _)| id)
     }
 
-    /// Once per period: drops the surplus of members without an open case, those with the oldest acks first.
+    /// Once per period: drops the surplus of members without an open case, those with the oldest
+    /// acks first.
     pub(crate) fn trim(&mut self, now: Time) {
         if self.records.len() > HEARD_MAX {
             let mut heard = self.select(|record| record.is_only_heard(now));
@@ -190,7 +192,8 @@ impl Records {
         }
     }
 
-    /// Once per period. If this node no longer pings a member, no ack would show that the link has healed.
+    /// Once per period. If this node no longer pings a member, no ack would show that the link has
+    /// healed.
     pub(crate) fn expire_loss_scores(&mut self, now: Time, config: &Config) {
         let lately = now - config.longest_period() * EXPIRY_PERIODS;
         for (_, record) in self.iter_mut().filter(|(_, it)| it.link.acked < Some(lately)) {

@@ -10,9 +10,11 @@
 //!      └─────────────────────┴── the process is heard all the same ──> filtered ──────────────────┘
 //! ```
 //! A host refuses streams for a process that has ended, but so does a firewall. Only *closed* is
-//! evidence. When a closed port turns out to be filtered, all open and closed ones are unknown again.
+//! evidence. When a closed port turns out to be filtered, all open and closed ones are unknown
+//! again.
 //!
-//! A broken stream is no evidence: a firewall that reloads its rules resets the streams of the living.
+//! A broken stream is no evidence: a firewall that reloads its rules resets the streams of the
+//! living.
 
 use headcount_state::Time;
 

@@ -21,7 +21,8 @@ pub(crate) enum Length {
     Full,
     /// There was time to refute the claim.
     Brief,
-    /// Nothing disputes the claim. The verification becomes a full one if any member refutes an accusation.
+    /// Nothing disputes the claim. The verification becomes a full one if any member refutes an
+    /// accusation.
     BriefUnlessDisputed,
 }
 
@@ -63,7 +64,8 @@ impl Verification {
         self.claim.evidence.is_some_and(|evidence| evidence.reason == reason)
     }
 
-    /// A stall postpones only the verdict, and only once, or a node that keeps stalling would accept no death.
+    /// A stall postpones only the verdict, and only once, or a node that keeps stalling would
+    /// accept no death.
     pub(crate) fn try_postpone(&mut self) -> bool {
         self.pings >= self.pings_max() && !std::mem::replace(&mut self.is_postponed, true)
     }
@@ -82,8 +84,8 @@ impl Verification {
         self.acks >= wanted
     }
 
-    /// Counts the next ping, and returns how long it gets. `None` if it is time to judge. The second ping follows the
-    /// first after `answer_time`.
+    /// Counts the next ping, and returns how long it gets. `None` if it is time to judge. The
+    /// second ping follows the first after `answer_time`.
     pub(crate) fn next_ping(
         &mut self,
         period: Duration,

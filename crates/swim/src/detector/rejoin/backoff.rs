@@ -5,11 +5,13 @@
 //!   failed, and no member reaches it (inbound.rs) ────────> waits until a ping arrives
 //!   failed for any other reason ──────────────────────────> refutes at once; damping.rs counts the outage
 //! ```
-//! While it waits it pings the members in turn, at least twice a period, and neither observes nor accuses.
+//! While it waits it pings the members in turn, at least twice a period, and neither observes nor
+//! accuses.
 //!
-//! A lossy member that rejoined at once would fail again. Its link counts as lossy if it loses more than a fifth of its
-//! own pings. The link must then be good for 10 s, or for up to 50 s after repeated outages. The node waits at most 30
-//! minutes, or ten minutes if no member reaches it. `Event::BackingOff` and an agent's `/readyz` report the wait.
+//! A lossy member that rejoined at once would fail again. Its link counts as lossy if it loses more
+//! than a fifth of its own pings. The link must then be good for 10 s, or for up to 50 s after
+//! repeated outages. The node waits at most 30 minutes, or ten minutes if no member reaches it.
+//! `Event::BackingOff` and an agent's `/readyz` report the wait.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +28,8 @@ use crate::shared::context::Context;
 use crate::shared::pings::Observation;
 use crate::timers::{Timer, Timers};
 
-/// How long a lossy link must be good again. Each recent outage adds as much, because such a link may come and go.
+/// How long a lossy link must be good again. Each recent outage adds as much, because such a link
+/// may come and go.
 const GOOD_FOR: Duration = Duration::from_secs(10);
 
 /// The longest wait of a node whose link stays bad.
@@ -38,8 +41,8 @@ const UNREACHED_WAIT_MAX: Duration = Duration::from_secs(10 * 60);
 /// A link is good while at most half of this many latest pings were lost.
 const PINGS: usize = 16;
 
-/// A waiting node sends at least this many pings in a detection time. So it tries each of 100 members soon enough for
-/// the guarantee of completeness.
+/// A waiting node sends at least this many pings in a detection time. So it tries each of 100
+/// members soon enough for the guarantee of completeness.
 const PINGS_PER_DETECTION_TIME: u32 = 12;
 
 /// The wait of this node.
@@ -95,7 +98,8 @@ impl Backoff {
         let interval = cx.config.detection_time / PINGS_PER_DETECTION_TIME;
         self.next_ping = cx.now + interval.min(cx.config.period / 2);
 
-        // Members take turns. This node gets no gossip, so without TCP only its own pings can find a dead host.
+        // Members take turns. This node gets no gossip, so without TCP only its own pings can find
+        // a dead host.
         let last = self.last_pinged.unwrap_or(cx.table.own_id());
         let next = cx.table.live_after(last).chain([last]).find(|id| cx.table.is_peer(*id));
         self.last_pinged = next;
@@ -110,7 +114,8 @@ impl LifeCycle for Option<Backoff> {
 }
 
 impl Rejoin {
-    /// This node hears a claim about its own name. Returns true if it must not refute the claim for now.
+    /// This node hears a claim about its own name. Returns true if it must not refute the claim for
+    /// now.
     pub(in crate::detector) fn withholds_refutation(
         &mut self,
         cx: &mut Context<'_>,
@@ -140,7 +145,8 @@ impl Rejoin {
             return false;
         }
 
-        // This node may have refuted a suspicion since, which would bring it back. So it declares itself failed.
+        // This node may have refuted a suspicion since, which would bring it back. So it declares
+        // itself failed.
         let newer = if own.claim.version > claim.version { own.claim } else { claim };
         let claim = Update { claim: newer.with_status(Status::Failed), ..update.clone() };
         let wait = GOOD_FOR * (1 + self.damping.recent_outages(cx.now) as u32);

@@ -1,19 +1,21 @@
-//! Flap damping: a member that fails repeatedly is alive whenever it can be reached, but takes no work for a while.
+//! Flap damping: a member that fails repeatedly is alive whenever it can be reached, but takes no
+//! work for a while.
 //!
 //! ```text
 //!   declared failed, and no member answered this node then ──> an outage
 //!   the fourth outage within ten minutes ──> publishes `Starting` with its refutation
 //!   three minutes without an outage, or under half of its pool serves ──> publishes the application's state again
 //! ```
-//! A *pool* is the live members with the same tags and zone. Every selection by tags or zone consists of whole pools, so
-//! damping empties none.
+//! A *pool* is the live members with the same tags and zone. Every selection by tags or zone
+//! consists of whole pools, so damping empties none.
 //!
-//! The member itself decides, so that equal tables give equal key assignments, also on older releases. A node that stayed
-//! in contact with any member, or lost members itself, was on one side of a partition or was accused wrongly. Neither
-//! counts.
+//! The member itself decides, so that equal tables give equal key assignments, also on older
+//! releases. A node that stayed in contact with any member, or lost members itself, was on one side
+//! of a partition or was accused wrongly. Neither counts.
 //!
-//! So a member that is alone in its pool is never damped. Neither are the members of a cluster of two, because each
-//! loses the other. Damping that has ended early stays off until the next outage, and `doctor` reports `flapping`.
+//! So a member that is alone in its pool is never damped. Neither are the members of a cluster of
+//! two, because each loses the other. Damping that has ended early stays off until the next outage,
+//! and `doctor` reports `flapping`.
 
 use std::collections::VecDeque;
 
@@ -74,8 +76,8 @@ impl Damping {
         let Some((begun, ended)) = own.gap(now, timing) else { return false };
         // The member was suspected for at least this long before the verdict.
         let suspected = now - verdict.age - timing.refutable();
-        // Behind a full queue no ack arrives in time, but refutations still get through. So one gap can hold many
-        // outages, each with a verdict on a newer version.
+        // Behind a full queue no ack arrives in time, but refutations still get through. So one gap
+        // can hold many outages, each with a verdict on a newer version.
         let has_returned = self.verdict.is_some_and(|it| it < verdict.claim.version);
         let since = if has_returned { suspected } else { begun };
         let is_counted = self.outages.front().is_some_and(|at| *at > since);

@@ -4,8 +4,8 @@
 //!   hears others, but none pings it ──> asks members for a ping, twice
 //!   none comes, and it is accused   ──> not reached: does not refute, and waits until a ping comes
 //! ```
-//! The cause is a wrong address, address translation or a firewall. Each refutation would bring the member
-//! back for some seconds, again and again.
+//! The cause is a wrong address, address translation or a firewall. Each refutation would bring the
+//! member back for some seconds, again and again.
 
 use headcount_state::sort::sort_by_key;
 use headcount_state::{Reason, Status, Time, Update};
@@ -111,8 +111,8 @@ impl Rejoin {
     }
 }
 
-/// Asks random members to ping this node: first those that it heard lately. Others may be cut off from it, and
-/// their silence would say nothing about its address.
+/// Asks random members to ping this node: first those that it heard lately. Others may be cut off
+/// from it, and their silence would say nothing about its address.
 pub(super) fn ask_for_pings(cx: &mut Context<'_>, timing: &Timing, members: usize) {
     let mut asked = Vec::new();
     cx.peers.sample(cx.rng, usize::MAX, &[], &mut asked);

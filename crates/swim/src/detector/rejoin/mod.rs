@@ -1,4 +1,5 @@
-//! This node's own return after it was accused: whether it refutes at once, waits, or returns but takes no work.
+//! This node's own return after it was accused: whether it refutes at once, waits, or returns but
+//! takes no work.
 //!
 //! ```text
 //!   accused ─┬─ no ping reaches it (inbound.rs) ──────┬──> back-off (backoff.rs)
@@ -11,11 +12,12 @@
 //!                          └─ the fourth in ten minutes ──> takes no work for a while
 //! ```
 //! # Rules
-//! - Only `backoff.rs` and `inbound.rs` delay a rejoin. `damping.rs` withholds work, but never the rejoin itself. Its
-//!   count of outages lengthens the next back-off.
-//! - This part judges no other member. It borrows a [`Base`](super::base::Base), and cannot reach the rest of the detector.
-//! - It applies only to the detector `observers`. `../observers/mod.rs` gives the reason and the test of each rule, under
-//!   "Rejoining".
+//! - Only `backoff.rs` and `inbound.rs` delay a rejoin. `damping.rs` withholds work, but never the
+//!   rejoin itself. Its count of outages lengthens the next back-off.
+//! - This part judges no other member. It borrows a [`Base`](super::base::Base), and cannot reach
+//!   the rest of the detector.
+//! - It applies only to the detector `observers`. `../observers/mod.rs` gives the reason and the
+//!   test of each rule, under "Rejoining".
 
 mod backoff;
 mod damping;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::shared::fixture::{after, bodies};
 
-/// Member 1 is silent from second 0, and this node runs in the given seconds. Returns the seconds in which it
-/// pings the member, and the first one in which the member is unreachable.
+/// Member 1 is silent from second 0, and this node runs in the given seconds. Returns the seconds
+/// in which it pings the member, and the first one in which the member is unreachable.
 fn follow(seconds: std::ops::Range<u64>, vouch_at: Option<u64>) -> (Vec<u64>, Option<u64>) {
     let mut shared = shared_state(3);
     let mut detector = FailureDetector::new(&shared.config, START);

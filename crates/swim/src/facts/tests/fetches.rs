@@ -4,7 +4,8 @@ use super::*;
 use crate::shared::context::Context;
 use crate::shared::fixture::{address, opened};
 
-/// The periods before `end` in which a node fetches, if one ack arrives per period and no fetch changes anything.
+/// The periods before `end` in which a node fetches, if one ack arrives per period and no fetch
+/// changes anything.
 fn fetched_in(end: u32, follows: impl Fn(&mut Fetches, &Context<'_>, u32) -> bool) -> Vec<u32> {
     let (mut shared, mut fetches) = (shared_state(2), Fetches::default());
     let opens_stream = |period: &u32| {

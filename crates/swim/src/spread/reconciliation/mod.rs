@@ -44,8 +44,8 @@ const FEW_DIFFERENCES: usize = 64;
 /// The answer to a sketch that asks for whole tables over a stream.
 const USE_STREAM: Body = Body::More { first: 0, count: 0 };
 
-/// A part of a peer's sketch that waits for this node's own symbols. The engine supplies them, since the table
-/// caches its sketch and so is written.
+/// A part of a peer's sketch that waits for this node's own symbols. The engine supplies them,
+/// since the table caches its sketch and so is written.
 pub(crate) struct Decoding {
     peer: MemberId,
     address: SocketAddr,
@@ -98,7 +98,8 @@ impl Spread {
             return None;
         }
 
-        // Another process may have the sender's name. An answer to the member would not reach the sender.
+        // Another process may have the sender's name. An answer to the member would not reach the
+        // sender.
         let is_member =
             cx.table.live_life(peer).is_some_and(|life| Target::of(peer, life) == heartbeat.sender);
         let Some(address) = cx.table.peer_address(peer).filter(|_| is_member) else {

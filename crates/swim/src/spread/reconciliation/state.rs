@@ -103,7 +103,8 @@ impl IncomingSketch {
         (restarts <= RESTARTS_MAX).then_some(incoming)
     }
 
-    /// Whether a part that starts at symbol `first` belongs to this sketch. Symbol 0 starts a new sketch.
+    /// Whether a part that starts at symbol `first` belongs to this sketch. Symbol 0 starts a new
+    /// sketch.
     pub(crate) fn continues_with(&self, hashes: TableHashes, first: usize) -> bool {
         self.hashes == hashes && (first > 0 || self.decoder.is_empty())
     }

@@ -204,7 +204,8 @@ impl Net {
         Net::warmed_up_with(nodes, &config())
     }
 
-    /// The same without pings to random members, so that only the observer whose turn it is pings a member.
+    /// The same without pings to random members, so that only the observer whose turn it is pings a
+    /// member.
     pub fn in_turns(nodes: usize) -> Net {
         Net::warmed_up_with(
             nodes,

@@ -18,7 +18,8 @@ fn a_node_with_a_wrong_address_fails_once_and_returns_when_the_address_works() {
         let told = |event: &Event| matches!(event, Event::NotReached { .. });
         let knows = |net: &Net| net.events_at(5).any(told);
         assert!(net.run_until(net.now + secs(8), knows), "it is told soon");
-        // Members show a failed one for 300 s, and some may know of it before the node itself is told.
+        // Members show a failed one for 300 s, and some may know of it before the node itself is
+        // told.
         net.run(secs(290));
         assert_eq!(net.engine(5).standing(), Standing::BackingOff);
         for node in 0..5 {

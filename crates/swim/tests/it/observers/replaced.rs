@@ -35,7 +35,8 @@ fn two_members_that_swap_addresses_restart_and_do_not_fail() {
     assert!((0..12).all(|at| net.count(at, Status::Alive) == 12));
 }
 
-/// Another process takes the address of node 3, and only node 0 reaches it. Runs until that process has answered node 0.
+/// Another process takes the address of node 3, and only node 0 reaches it. Runs until that process
+/// has answered node 0.
 fn replace(net: &mut Net) {
     net.kill(3);
     let own = identity("next tenant", address(3), 1, 700);

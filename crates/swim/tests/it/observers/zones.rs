@@ -1,4 +1,5 @@
-//! A zone outage is detected almost as fast as one dead host, and a partition that heals stays safe.
+//! A zone outage is detected almost as fast as one dead host, and a partition that heals stays
+//! safe.
 
 use std::time::Duration;
 
@@ -68,7 +69,8 @@ fn no_member_fails_on_its_own_side_whenever_a_partition_heals() {
     }
 }
 
-/// Releases 0.1.0 and 0.1.1 accept a verdict with witnesses at once, also if it comes from across a partition.
+/// Releases 0.1.0 and 0.1.1 accept a verdict with witnesses at once, also if it comes from across a
+/// partition.
 #[test]
 fn the_verdicts_of_a_partitioned_node_name_no_witness() {
     let mut net = Net::warmed_up(40);
@@ -137,7 +139,8 @@ impl Bystander {
         }
     }
 
-    /// Whether a verdict without further witnesses is accepted at once, this long after a suspicion.
+    /// Whether a verdict without further witnesses is accepted at once, this long after a
+    /// suspicion.
     fn accepts_verdict(mut self, suspicion_witnesses: usize, after_ms: u64) -> bool {
         self.receive_accusation(id(DEAD), Status::Suspect, suspicion_witnesses);
         self.net.run(Duration::from_millis(after_ms));

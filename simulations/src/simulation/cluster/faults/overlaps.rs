@@ -18,7 +18,8 @@ impl Simulation {
         }
     }
 
-    /// The wall clocks of these hosts jump, and each monotonic clock gets the latest of its lasting drifts.
+    /// The wall clocks of these hosts jump, and each monotonic clock gets the latest of its lasting
+    /// drifts.
     pub(super) fn set_clocks(&mut self, nodes: &[usize], jump_us: i64) {
         for node in nodes {
             let drifts = self.ongoing.iter().filter_map(|(number, ongoing)| {

@@ -16,7 +16,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let config = Config::lan().with_name(name).with_bind(format!("127.0.0.1:{port}").parse()?);
     let config = config.with_seeds([seed.parse()?]).with_insecure_plaintext(true);
-    // All members share one IP address, so the limit per address (16) would replace the limit for all addresses.
+    // All members share one IP address, so the limit per address (16) would replace the limit for
+    // all addresses.
     let config = config.with_max_inbound_streams_per_ip(64);
     let config = if is_tuned { config.with_suspicion_mult(2) } else { config };
     let cluster = Cluster::start(config).await?;

@@ -1,7 +1,8 @@
 //! Finds the members whose last messages may never arrive.
 //!
-//! Nobody passes on the messages of a process that has ended. A member that leaves first delivers its messages to all
-//! members that it reaches. So the only end that loses nothing is a leave that this node has witnessed.
+//! Nobody passes on the messages of a process that has ended. A member that leaves first delivers
+//! its messages to all members that it reaches. So the only end that loses nothing is a leave that
+//! this node has witnessed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use headcount_state::Time;
 /// How often [`Departures::take`] must be called.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// In a healthy cluster, news of a leave arrives within a protocol period, or this time if that is longer.
+/// In a healthy cluster, news of a leave arrives within a protocol period, or this time if that is
+/// longer.
 const DELAY_MIN: Duration = Duration::from_secs(1);
 
 pub(super) struct Departures {
@@ -82,7 +84,8 @@ impl Departures {
         }
     }
 
-    /// Whether this node has heard of a member's end at once, and was in contact with the cluster before.
+    /// Whether this node has heard of a member's end at once, and was in contact with the cluster
+    /// before.
     fn has_witnessed(&self, member: &Member) -> bool {
         let delay = self.node.parameters().period.max(DELAY_MIN);
         self.node.elapsed(member.since()) <= delay && member.since().since(self.absent) > delay

@@ -1,4 +1,5 @@
-//! Events and queries. Their subscribers and handlers run commands, so only the Unix socket serves these routes.
+//! Events and queries. Their subscribers and handlers run commands, so only the Unix socket serves
+//! these routes.
 
 mod calls;
 mod departures;
@@ -31,10 +32,12 @@ use crate::api::SOCKET_REMEDY;
 use crate::api::error::Code;
 use crate::api::messaging::{ANSWER_BYTES, PAYLOAD_BYTES};
 
-/// At most this many subscribers, handlers and callers are served at once. TCP clients do not count.
+/// At most this many subscribers, handlers and callers are served at once. TCP clients do not
+/// count.
 const STREAMS_MAX: usize = 256;
 
-/// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is still running.
+/// An idle stream sends an SSE comment at this interval, so that the client knows that the agent is
+/// still running.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// The extension of a request that has come through the Unix socket.
@@ -97,8 +100,8 @@ pub(super) fn socket_only(what: &str) -> Refusal {
     Refusal::explained(StatusCode::FORBIDDEN, Code::SocketOnly, message, SOCKET_REMEDY)
 }
 
-/// Refuses a client that requires encryption if this node accepts unencrypted traffic. A key file can allow that at any
-/// time, so streams check it before each event.
+/// Refuses a client that requires encryption if this node accepts unencrypted traffic. A key file
+/// can allow that at any time, so streams check it before each event.
 fn check_encryption(node: &Node, is_required: bool) -> Result<(), Refusal> {
     if !is_required {
         return Ok(());

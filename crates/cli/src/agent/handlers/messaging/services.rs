@@ -1,4 +1,5 @@
-//! Passes calls to the clients that serve them, and their answers back. The agent runs no handler itself.
+//! Passes calls to the clients that serve them, and their answers back. The agent runs no handler
+//! itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -33,7 +34,8 @@ const FAILURE_BYTES: usize = 1_000;
 
 type Answer = Result<Bytes, String>;
 
-/// The services that have a client, and the calls that wait for one. The node limits the number of calls.
+/// The services that have a client, and the calls that wait for one. The node limits the number of
+/// calls.
 #[derive(Clone, Default)]
 pub(super) struct Services(Arc<Mutex<Registry>>);
 
@@ -136,7 +138,8 @@ pub(super) fn handler_time(node: &Node) -> Duration {
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ServeQuery {
-    /// Refuses or ends the stream if the agent accepts unencrypted traffic. Set it if calls run commands.
+    /// Refuses or ends the stream if the agent accepts unencrypted traffic. Set it if calls run
+    /// commands.
     #[param(required = false)]
     require_encryption: bool,
 }

@@ -1,9 +1,10 @@
 //! A subscription that never delivers a message from before its start.
 //!
-//! Messages carry no time, and the store's subscription skips only those that this node already has. That is not
-//! enough for an agent that has just restarted or is cut off: it gets the last 64 messages of each member later. So
-//! this subscription first fetches a member's keys from that member, and skips all its messages up to then. Only a
-//! process that has started after the subscription needs no fetch.
+//! Messages carry no time, and the store's subscription skips only those that this node already
+//! has. That is not enough for an agent that has just restarted or is cut off: it gets the last 64
+//! messages of each member later. So this subscription first fetches a member's keys from that
+//! member, and skips all its messages up to then. Only a process that has started after the
+//! subscription needs no fetch.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -142,12 +143,14 @@ impl Subscription {
         }
     }
 
-    /// A generation begins as the start time of the process in Unix milliseconds, and each refutation adds only one.
+    /// A generation begins as the start time of the process in Unix milliseconds, and each
+    /// refutation adds only one.
     fn has_started_later(&self, member: &Member, now_ms: u64) -> bool {
         // The wall clock may have been corrected since the start.
         let age_ms = self.node.now().as_millis().saturating_sub(self.started.as_millis());
         let since_start = now_ms.saturating_sub(age_ms)..now_ms + CLOCK_SKEW_MS;
-        // The age of the member's record depends on no wall clock, but begins anew with each refutation.
+        // The age of the member's record depends on no wall clock, but begins anew with each
+        // refutation.
         since_start.contains(&member.life().generation) && member.since() >= self.started
     }
 
@@ -203,8 +206,8 @@ async fn fetch(node: Node, name: Name, turns: Arc<Semaphore>) -> (Name, bool) {
         if node.condition().isolated {
             in_cluster_since = Instant::now();
         } else if in_cluster_since.elapsed() >= 2 * limit {
-            // The member is live after the detection time, so only the direct path is broken, and gossip has delivered
-            // its keys.
+            // The member is live after the detection time, so only the direct path is broken, and
+            // gossip has delivered its keys.
             return (name, true);
         }
         sleep(RETRY_INTERVAL).await;

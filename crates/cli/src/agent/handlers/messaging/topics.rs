@@ -32,7 +32,8 @@ const CONFIRM_DEADLINE: Duration = Duration::from_secs(3);
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct SubscribeQuery {
-    /// Refuses or ends the subscription if the agent accepts unencrypted traffic. Set it if messages run commands.
+    /// Refuses or ends the subscription if the agent accepts unencrypted traffic. Set it if
+    /// messages run commands.
     #[param(required = false)]
     require_encryption: bool,
 }

@@ -40,10 +40,12 @@ pub(in crate::sim::plot) struct History {
     step_ms: u64,
     members: Vec<String>,
     observers: Vec<String>,
-    /// Each is a time in milliseconds, and then triples: skip this many cells, set this many, to this state. The cell of
-    /// a member and an observer has the number `member * observers + observer`.
+    /// Each is a time in milliseconds, and then triples: skip this many cells, set this many, to
+    /// this state. The cell of a member and an observer has the number
+    /// `member * observers + observer`.
     frames: Vec<Vec<u64>>,
-    /// Each change of the verdict on the views of all nodes: its time in milliseconds, its name, and its words.
+    /// Each change of the verdict on the views of all nodes: its time in milliseconds, its name,
+    /// and its words.
     verdicts: Vec<(u64, &'static str, String)>,
     /// How some joins, failures and leaves spread. `spread.js` describes the format.
     updates: Value,

@@ -1,5 +1,5 @@
-//! The replay of a run on the page: a time slider over the who-sees-whom matrix of the web UI, and the way of
-//! single updates from node to node.
+//! The replay of a run on the page: a time slider over the who-sees-whom matrix of the web UI, and
+//! the way of single updates from node to node.
 
 pub(super) mod history;
 

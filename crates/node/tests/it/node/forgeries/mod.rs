@@ -140,7 +140,8 @@ async fn a_stranger_evicts_nobody() {
         wait_until(|| node.stats().protocol.claims_refused > 0).await;
         assert_ne!(node.member("c").expect("shown").status(), Status::Left);
     }
-    // No ban follows, so the member takes a new generation, which any other copy of the claim cannot end.
+    // No ban follows, so the member takes a new generation, which any other copy of the claim
+    // cannot end.
     wait_for_return(&nodes, "c", before.generation).await;
     assert_eq!(own(&nodes[2]).life().instance, before.instance);
 }
@@ -160,7 +161,8 @@ fn bind(network: &Network, host: u8) -> impl Transport + use<> {
     network.bind(([127, 0, 0, host], 7_946).into())
 }
 
-/// In virtual time, because on a busy machine the work on 2,000 members takes longer than the periods.
+/// In virtual time, because on a busy machine the work on 2,000 members takes longer than the
+/// periods.
 #[cfg(feature = "system-tests")]
 #[tokio::test(start_paused = true)]
 async fn invented_members_do_not_hide_a_death() {
@@ -253,7 +255,8 @@ async fn heartbeats_of_a_stranger_do_not_keep_a_dead_member_alive() {
     }
 }
 
-/// In virtual time, because a node that has stalled accuses nobody, and pings the planted members for longer.
+/// In virtual time, because a node that has stalled accuses nobody, and pings the planted members
+/// for longer.
 #[tokio::test(start_paused = true)]
 async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
     const PLANTED: usize = 10;

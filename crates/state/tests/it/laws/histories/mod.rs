@@ -1,5 +1,6 @@
-//! Laws that hold after every step of a random history, also with damaged updates, tiny limits, wild
-//! clocks and counters near their maximum. In the end all processes exchange their tables, and must agree.
+//! Laws that hold after every step of a random history, also with damaged updates, tiny limits,
+//! wild clocks and counters near their maximum. In the end all processes exchange their tables, and
+//! must agree.
 //!
 //! ```text
 //! HEADCOUNT_TEST_RUNS=200000 cargo test --release -p headcount-state --test it histories

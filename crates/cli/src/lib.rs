@@ -126,7 +126,7 @@ enum Command {
     Report(report::Args),
     /// Prints whether a running agent has quorum: recent contact with a majority
     Quorum(quorum::Args),
-    /// Makes a running agent join through other seeds
+    /// Makes a running agent try once to join through other members
     Join(agent_admin::JoinArgs),
     /// Makes a running agent leave its cluster gracefully and exit
     Leave(agent_admin::LeaveArgs),

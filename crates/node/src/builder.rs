@@ -211,8 +211,13 @@ impl Builder {
 
     /// Sets how many members this node must see, including itself, before it becomes ready. Use
     /// this if all nodes of a new cluster start at once and must find each other before they begin
-    /// work. A restarted node does not wait if its [state file](Builder::state_file) lists peers
-    /// that it has met under its present name.
+    /// work. A restarted node does not wait if its [state file](Builder::state_file) lists a peer
+    /// that it has met under its present name, and that had not left. This rule has two limits:
+    ///
+    /// - A node that restarts before the cluster has reached this size no longer waits. Delete its
+    ///   state file before such a restart.
+    /// - After a graceful stop of all members, the nodes wait for this many members again. If fewer
+    ///   may return, lower the value to 1 once the cluster has formed.
     ///
     /// Default: 0. With 0 or 1, a joining node is ready as soon as it has found another member. The
     /// two values differ only if the seeds are host names that all resolve to this node. In that
@@ -440,9 +445,13 @@ impl Builder {
     /// node's generation number (which increases with each restart or rejoin), and the cluster's
     /// bans and failure detector settings. Default: none.
     ///
-    /// A restarted node then needs no seeds. If none of the saved peers answers within five
-    /// protocol periods, the node starts a new cluster, which merges with those peers once they
-    /// answer. Each node needs a file of its own, in a writable folder.
+    /// A restarted node then finds its cluster even if no seed runs. If none of the saved peers
+    /// answers within five protocol periods, a node without other seeds starts a new cluster, which
+    /// merges with those peers once they answer. Each node needs a file of its own, in a writable
+    /// folder.
+    ///
+    /// Configure seeds as well. Peers that left before this node began its own leave are not saved,
+    /// so the file may list no peer after a graceful stop of all members.
     ///
     /// A node takes over a file that has another member's name, as in a machine image, and logs a
     /// warning. [`Builder::bootstrap_expect`] then applies. The file of another cluster or of a

@@ -50,7 +50,8 @@ pub(crate) struct JoinArgs {
     #[command(flatten)]
     agent: Agent,
 
-    /// Addresses of members
+    /// Addresses of members. Unlike seeds, they are not retried later, so give the agent a --seed
+    /// too if it must find these members after they restart
     #[arg(required = true, value_name = "HOST:PORT", value_delimiter = ',', value_parser = input::host_port)]
     seeds: Vec<String>,
 }
@@ -108,7 +109,7 @@ pub(crate) struct SetArgs {
     detection_time: Option<Duration>,
 }
 
-/// Joins a cluster through other seeds.
+/// Makes one attempt to join a cluster through other members.
 ///
 /// # Errors
 /// No agent answers, or no seed lets it in.

@@ -366,8 +366,10 @@ impl Node {
     /// deadline. Dropping the future cancels the join. If this node is leaving, the join fails
     /// immediately.
     ///
-    /// You do not need this method for seeds that were passed to the builder: the node retries
-    /// those seeds forever.
+    /// The node does not keep these addresses as seeds. If the member at such an address leaves,
+    /// and restarts without seeds or a state file, the two nodes stay separate clusters until you
+    /// call this method again. To prevent that, pass the address to the builder as a seed: the node
+    /// retries those seeds forever, without a call of this method.
     pub async fn join<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,

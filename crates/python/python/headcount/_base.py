@@ -93,7 +93,9 @@ class BaseNode:
                 string with commas.
             arbiter: A persistent directory for the Raft log. With it, a node named in `voters` helps to elect leaders.
             expected_size: The number of members whose majority counts for `quorum`, in place of voters.
-            bootstrap_expect: The node is ready only when it sees this many members.
+            bootstrap_expect: In a new cluster, the node is ready only when it sees this many members. A restart
+                skips the wait if `state_file` lists a peer that had not left, but waits again after a graceful
+                stop of all members.
             state_file: Remembers peers across restarts. Under another `name`, the node makes a first start.
             event_buffer: The number of events that a reader may lag behind before it gets a `Gap`.
             store_bytes: The room for each member's keys: up to 16 MiB, default 1 MiB. The same on all.

@@ -110,7 +110,7 @@ pub(super) async fn change_tags(
     Ok(Json(changes))
 }
 
-/// Joins a cluster through other seeds
+/// Makes one attempt to join a cluster through other members
 #[utoipa::path(
     post,
     path = "/v1/join",

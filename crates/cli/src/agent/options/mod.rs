@@ -107,8 +107,9 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::seed_command")]
     seed_command: Option<String>,
 
-    /// Becomes ready only when it sees this many members. With 1, an agent whose only seed is
-    /// itself starts a cluster
+    /// In a new cluster, becomes ready only when it sees this many members. A restart skips the
+    /// wait if the state file lists a peer that had not left, but waits again after a graceful stop
+    /// of all members. With 1, an agent whose only seed is itself starts a cluster
     #[arg(long, value_name = "MEMBERS", value_parser = input::count)]
     bootstrap_expect: Option<usize>,
 
@@ -277,8 +278,9 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "file::duration")]
     missing_ttl: Option<Duration>,
 
-    /// File with which a restarted agent finds its cluster again without seeds; one file per agent.
-    /// `headcount drain --persist` needs it. Default: none
+    /// File with the peers through which a restarted agent finds its cluster again; one file per
+    /// agent. Keep the seeds, because the file may list no peer after a graceful stop of all
+    /// members. `headcount drain --persist` needs it. Default: none
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
 

@@ -89,8 +89,8 @@ impl QuorumSnapshot {
 /// Every ack counts as a vote. A node sends an extra ping when a voter's last vote is older than
 /// half the detection time, and repeats it each period while the voter is silent. Each voter
 /// therefore adds to every node's traffic.
-/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost --
-/// --nocapture` prints the traffic.
+/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost -- --nocapture`
+/// prints the traffic.
 ///
 /// `docs/quorum.md` explains how to define and change the voters.
 #[derive(Clone, Debug)]

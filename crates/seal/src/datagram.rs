@@ -10,9 +10,10 @@
 //! a ping.
 //!
 //! - The key id is the first nonzero byte of the SHA-256 hash of the cluster's key.
-//! - The cipher's key is `HKDF-SHA256(key, salt = cluster id, info = "headcount datagram 2" |
-//!   member id | instance)`, with each id as 8 bytes, little endian. So a process needs neither
-//!   random nonces nor a counter that survives restarts.
+//! - The cipher's key is
+//!   `HKDF-SHA256(key, salt = cluster id, info = "headcount datagram 2" | member id | instance)`,
+//!   with each id as 8 bytes, little endian. So a process needs neither random nonces nor a counter
+//!   that survives restarts.
 //! - The nonce is 4 zero bytes followed by `number` as 8 bytes, big endian. That counter never
 //!   repeats within a process. Two processes that resume from one snapshot reuse nonces, but this
 //!   cipher then reveals only whether two datagrams are identical.

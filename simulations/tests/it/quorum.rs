@@ -147,8 +147,8 @@ fn cost(nodes: usize, voters: usize, detector: Detector) -> (f64, f64) {
     ((all_bytes - bytes) / node_seconds, (all_pings - pings) / node_seconds)
 }
 
-/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost --
-/// --nocapture` prints the traffic that voters cause.
+/// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost -- --nocapture`
+/// prints the traffic that voters cause.
 #[test]
 fn the_cost_is_proportional_to_the_voters() {
     println!("| members | voters | observers | lifeguard | swim |");

@@ -37,7 +37,7 @@ pub(crate) enum SeedList {
 /// The members that count towards a join.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum SeenMembers {
-    /// This node knows no other host.
+    /// This node is not ready yet, and knows no other host.
     Alone,
     /// The number of live members, this node included.
     Live(usize),

@@ -60,7 +60,7 @@ pub(crate) enum Observation {
     ContactProbe,
     /// Over a stream, to learn whether the member accepts streams.
     StreamCheck,
-    /// A ping of the part `links`.
+    /// A ping whose result concerns only the part `links`.
     Links(LinkPing),
     /// A ping of the part `rejoin`: this node is in back-off, and measures its own links.
     Rejoin,

@@ -7,16 +7,19 @@
 //!     v
 //!   silence.rs ────── no ack or vouch for almost three detection times ──┐
 //!   measurement.rs ── fewer than five acks for ten pings ────────────────┼──> unreachable
-//!   reach.rs ──────── nobody was heard for the detection time ───────────┘         │
-//!                                                                                  v
-//!                                              reach.rs reports it in this node's attributes
+//!   reach.rs ──────── nobody was heard for the detection time ───────────┘
 //! ```
+//! `reach.rs` also reports long silences and bad links in this node's attributes.
+//!
 //! # Rules
 //! - Only `silence.rs`, `measurement.rs` and `reach.rs` make a member unreachable.
-//!   `../records/link_state.rs` holds the result for each link, and says when it ends. `sweep.rs`
-//!   only sends pings.
-//! - This part fails no member. It returns the result of a measurement, and the detector takes that
-//!   to a link test.
+//!   `../records/link_state.rs` holds the result for each link, and says when it ends. A member
+//!   that moves stays unreachable until it answers.
+//! - `sweep.rs` marks no member itself. But once it has tried a link, another member's vouch no
+//!   longer ends the silence, so `silence.rs` marks the member unless it answers.
+//! - This part fails no member. Two things lead back to the verdicts: the detector takes the result
+//!   of a measurement to a link test, and `silence.rs` may repeat a scheduled ping, whose loss
+//!   opens an investigation.
 //! - It borrows a [`Base`], and cannot reach the rest of the detector.
 //! - `../observers/mod.rs` gives the reason and the test of each rule, under "Unreachable members"
 //!   and "Lossy links".

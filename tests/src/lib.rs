@@ -71,6 +71,11 @@ pub struct StateGuide;
 #[doc = include_str!("../../docs/embedding.md")]
 pub struct EmbeddingGuide;
 
+/// Compiles the examples of the guide to sharding.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/sharding.md")]
+pub struct ShardingGuide;
+
 /// Compiles the examples of the guide to load balancing, one of which needs tonic.
 #[cfg(all(doctest, feature = "system-tests"))]
 #[doc = include_str!("../../docs/balancing.md")]

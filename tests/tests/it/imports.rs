@@ -167,6 +167,7 @@ fn paths(source: &str, module: &[String]) -> Vec<Segments> {
 
 fn files(path: &Path) -> Vec<PathBuf> {
     match fs::read_dir(path) {
+        Ok(_) if path.ends_with("tests") => Vec::new(),
         Ok(entries) => entries.flat_map(|entry| files(&entry.expect("an entry").path())).collect(),
         Err(_) if path.extension().is_some_and(|it| it == "rs") && !path.ends_with("tests.rs") => {
             vec![path.to_owned()]

@@ -2,7 +2,7 @@
 //!
 //! With the default detector, an isolated agent declares no peer failed. An agent that hears its
 //! own sessions does, and a restarted agent knows its silent peers without their tags, or not at
-//! all. For up to ten minutes, the watcher then puts the peers of its last view back into each
+//! all. For up to ten minutes, `watch` then puts the peers of its last view back into each
 //! view. So changes of the agent and its sessions still take effect.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ fn has_ended(member: &MemberView, view: &View) -> bool {
         || has_failed_without_reason(member, view)
 }
 
-/// Whether a new watcher of an agent that is alone keeps its file, which may list peers that the
+/// Whether a new `watch` of an agent that is alone keeps its file, which may list peers that the
 /// view lacks. It does if the agent has started or lost a peer recently, unless failing open can
 /// select the peers by their tags.
 pub(super) fn keeps_file(view: &View, fails_open: bool) -> bool {
@@ -108,7 +108,7 @@ impl KeptPeers {
     }
 }
 
-/// A watcher that fails open holds silent members itself, and only needs their tags to select them.
+/// A `watch` that fails open holds silent members itself, and only needs their tags to select them.
 fn put_back(before: &MemberView, view: &mut View, fails_open: bool) {
     match position(view, &before.name) {
         Ok(index) => {

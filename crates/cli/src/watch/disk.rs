@@ -2,7 +2,7 @@
 //! and ACL.
 //!
 //! The replacement is atomic, with three exceptions. The file is overwritten in place if it is a
-//! bind mount, has hard links, or is in a directory that the watcher cannot write to. The ACL is
+//! bind mount, has hard links, or is in a directory that `watch` cannot write to. The ACL is
 //! kept only on Linux.
 
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! The peers that no rule of a watcher may hold: they have left, or are forgotten, evicted or
+//! The peers that no rule of a `watch` may hold: they have left, or are forgotten, evicted or
 //! proven dead.
 
 use std::collections::BTreeSet;
@@ -42,7 +42,7 @@ fn is_live(view: &View, name: &str) -> bool {
     find(view, name).is_some_and(|member| State::of(member).is_live())
 }
 
-/// The selection of the last trusted view, which a watcher keeps while it distrusts its agent.
+/// The selection of the last trusted view, which a `watch` keeps while it distrusts its agent.
 pub(super) struct KeptSelection {
     trusted: Arc<Selection>,
     /// The peers that have ended since then, and are not back. The agent names an ended peer only

@@ -14,7 +14,7 @@
 //!   is held for longer. It is dropped two detection times after that outage ends, or after ten
 //!   minutes.
 //!
-//! The watcher logs held members. A held member that returns stays listed throughout its recovery.
+//! `watch` logs held members. A held member that returns stays listed throughout its recovery.
 //!
 //! In a partition, members fail one by one. So once most members are silent, those that failed
 //! within the last two detection times return to the file.
@@ -126,7 +126,7 @@ impl FailOpen {
             }
             let held_since = match self.listed.as_ref().map(|listed| listed.get(&name)) {
                 Some(Some(held_since)) => *held_since,
-                // A watcher that starts during an outage assumes that the member was listed before.
+                // A `watch` that starts during an outage assumes that the member was listed before.
                 None if is_outage => None,
                 // The member was dropped just before the outage was detected.
                 Some(None) if is_outage && is_down(member) && member.since_s < spread_s => None,
@@ -156,7 +156,7 @@ impl FailOpen {
     ) -> bool {
         self.outage.take_if(|outage| now >= outage.seen_at + detection_time * SPREAD_FACTOR);
         if is_alone || 2 * pool.iter().filter(|member| is_silent(member)).count() > pool.len() {
-            // A restart of the watcher does not extend the hold.
+            // A restart of `watch` does not extend the hold.
             let down = pool.iter().filter(|member| self.listed.is_none() && is_down(member));
             let ages = down.filter_map(|member| Duration::try_from_secs_f64(member.since_s).ok());
             let left = HOLD_MAX.saturating_sub(ages.min().unwrap_or_default());

@@ -6,9 +6,9 @@
 //! - If the file is missing or empty, and there is no member, or no view for 5 s, a shipped
 //!   template writes a valid *placeholder* without members. `--once` writes the placeholder first,
 //!   and with `--timeout 0s` it does nothing else.
-//! - If something else changes or removes the file, the watcher restores it within 5 s, and runs
+//! - If something else changes or removes the file, `watch` restores it within 5 s, and runs
 //!   the command. While the command keeps failing, this takes up to 30 s.
-//! - If `--validate` fails with the new file in place, the old file returns, and the watcher
+//! - If `--validate` fails with the new file in place, the old file returns, and `watch`
 //!   retries as after a failed command.
 
 use std::path::{Path, PathBuf};
@@ -114,7 +114,7 @@ impl RenderedFile {
         let is_missing = || !fs::metadata(&self.path).is_ok_and(|file| file.len() > 0);
         let (text, what) = match (&self.last_good, self.template.placeholder()) {
             (Some(text), _) => (text.clone(), "its last good contents"),
-            // Not validated: the proxy's configuration may also need a file that another watcher
+            // Not validated: the proxy's configuration may also need a file that another `watch`
             // has yet to write.
             (None, Some(text)) if is_missing() => (text, "a placeholder"),
             _ => return false,
@@ -157,7 +157,7 @@ fn replace(path: &Path, text: &str) -> Result<bool, String> {
     block_in_place(|| disk::replace(path, text.as_bytes())).map_err(describe)
 }
 
-/// Brings the old file back if the validation fails, and if the watcher stops during it.
+/// Brings the old file back if the validation fails, and if `watch` stops during it.
 struct Rollback<'a> {
     path: &'a Path,
     old: Option<Vec<u8>>,

@@ -167,12 +167,12 @@ async fn read_views(
 /// The answers of the agent.
 struct Reading {
     view: View,
-    /// Never true for a watcher that is meant to report failures.
+    /// Never true for a `watch` that is meant to report failures.
     is_alone: bool,
     /// The peers that the agent has stopped expecting. Failing open may still hold them.
     gone_peers: BTreeSet<String>,
     ended: EndedPeers,
-    /// Only for a watcher that fails open.
+    /// Only for a `watch` that fails open.
     agent_info: Option<AgentInfo>,
 }
 

@@ -6,9 +6,9 @@
 //! absent agent or a failed command can delay a change, but cannot lose it. A change that is undone
 //! before the next run is not reported.
 //!
-//! A restarted agent does not list the members that failed or left before its start. If the watcher
-//! last saw such members as live or down, they get the status `forgotten`, and count as down. The
-//! watcher itself stores nothing, so it reports no removals after its own restart.
+//! A restarted agent does not list the members that failed or left before its start. If `watch`
+//! last saw such members as live or down, they get the status `forgotten`, and count as down.
+//! `watch` itself stores nothing, so it reports no removals after its own restart.
 
 mod alone;
 mod disk;

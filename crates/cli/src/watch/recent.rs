@@ -1,4 +1,4 @@
-//! Reads views without the old failures that a watcher does not need.
+//! Reads views without the old failures that a `watch` does not need.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -46,7 +46,7 @@ fn spawn() -> io::Result<Child> {
     let program =
         if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
     let mut command = Command::new(program);
-    // In its own group, so that a SIGHUP for the watcher does not end the child.
+    // In its own group, so that a SIGHUP for `watch` does not end the child.
     command.arg0("headcount").arg("watch-render").process_group(0).env_remove("RUST_BACKTRACE");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
 }

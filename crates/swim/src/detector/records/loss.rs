@@ -1,4 +1,5 @@
 //! Whether a link keeps losing pings. The result is advisory: the failure detector does not use it.
+//! The score is a field of each link record, and makes no member unreachable.
 //!
 //! This is a cumulative sum test (Page, 1954). Its score drifts upward on a link that loses more
 //! than a fifth of its pings. With 2 % packet loss in each direction, it reaches the limit less

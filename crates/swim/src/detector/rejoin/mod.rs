@@ -13,7 +13,7 @@
 //! ```
 //! # Rules
 //! - Only `backoff.rs` and `inbound.rs` delay a rejoin. `damping.rs` withholds work, but never the
-//!   rejoin itself. Its count of outages lengthens the next back-off.
+//!   rejoin itself. Its count of outages lengthens the next back-off for a lossy link.
 //! - This part judges no other member. It borrows a [`Base`](super::base::Base), and cannot reach
 //!   the rest of the detector.
 //! - It applies only to the detector `observers`. `../observers/mod.rs` gives the reason and the

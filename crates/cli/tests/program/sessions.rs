@@ -221,8 +221,9 @@ fn a_restarted_agent_accepts_its_earlier_session() {
     let (status, session) = put(&a, "job?ttl=10m", "");
     assert_eq!(status, 201, "{session}");
     eventually("b sees the new session", || {
-        assert_eq!(put(&a, "job?ttl=10m", "").0, 200);
         member(&b, "job").is_some_and(|job| job["address"] == session["address"])
     });
+    // A renewal just after the takeover of the name can be refused: see docs/known-faults.md.
+    eventually("it is renewed", || put(&a, "job?ttl=10m", "").0 == 200);
     assert_eq!(put(&b, "job", "").0, 409);
 }

@@ -71,3 +71,21 @@ fn label(peer: &SavedPeer) -> String {
     text::spare(&peer.name);
     if peer.name.is_empty() { peer.address.to_string() } else { peer.name.clone() }
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount_state::Time;
+
+    use super::*;
+    use crate::driver::publisher::tests::engine_with_peers;
+
+    #[test]
+    fn the_ban_is_explained_if_only_some_peers_need_an_eviction() {
+        let members = engine_with_peers(1, Time::ZERO).snapshot(Time::ZERO);
+        let live = SavedPeer::new(members.get("p0").unwrap(), 0);
+        let unlisted = SavedPeer { name: "gone".to_owned(), ..live.clone() };
+        let advice = removal(&[&live, &unlisted], &Snapshot::default(), &members);
+        let commands = "run `headcount evict --for 1s p0`, `headcount forget gone`; this removes";
+        assert!(advice.starts_with(commands), "{advice}");
+    }
+}

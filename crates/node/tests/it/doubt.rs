@@ -567,6 +567,17 @@ async fn an_event_follows_each_change_of_the_doubt_and_nothing_else() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_event_follows_the_change_from_one_doubt_to_another() {
+    let mut scene = Scene::after("peers wait cut kill-a start second", Detector::Observers).await;
+    assert_eq!(scene.node().doubt(), Some(Doubt::Joining));
+    let mut events = scene.node().events();
+    scene.step("wait").await;
+    let events = std::iter::from_fn(|| events.try_next());
+    let changes = events.filter(|event| matches!(event, Event::DoubtChanged { .. }));
+    assert_eq!(Vec::from_iter(changes.map(|it| it.to_string())), ["this node is in doubt: alone"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn events_follow_a_doubt_that_has_lasted_only_during_a_stall() {
     let mut scene = Scene::after("peers wait freeze-a", Detector::Observers).await;
     let node = scene.node().clone();

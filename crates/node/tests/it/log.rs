@@ -29,7 +29,7 @@ impl Write for Log {
 }
 
 /// The JSON lines that this thread logs during `work`, with a line for each span that closes.
-async fn logged<T>(level: Level, work: impl Future<Output = T>) -> Vec<Value> {
+pub(crate) async fn logged<T>(level: Level, work: impl Future<Output = T>) -> Vec<Value> {
     // With a single dispatcher, `tracing` lets another test's thread decide whether a line is
     // enabled.
     let _second = Dispatch::new(NoSubscriber::new());
@@ -106,6 +106,7 @@ async fn a_session_leaves_the_warnings_about_health_and_quorum_to_its_agent() {
             cluster.add(name, |builder| builder.voters(voters)).await;
         }
         cluster.add("quiet", |builder| builder.voters(voters).quiet()).await;
+        cluster.add("tagged", |builder| builder.voters(voters).tag("session", "a")).await;
         cluster.add("session", |builder| builder.voters(voters).quiet().tag("session", "a")).await;
         sleep(Duration::from_secs(30)).await;
         cluster.kill("b").await;
@@ -117,7 +118,8 @@ async fn a_session_leaves_the_warnings_about_health_and_quorum_to_its_agent() {
     for event in ["health_changed", "quorum_changed"] {
         let warns =
             |node| lines.iter().any(|it| it["event"] == event && it["span"]["node"] == node);
-        assert_eq!(["a", "quiet", "session"].map(warns), [true, true, false], "{event}");
+        let nodes = ["a", "quiet", "tagged", "session"];
+        assert_eq!(nodes.map(warns), [true, true, true, false], "{event}");
     }
 }
 

@@ -36,6 +36,7 @@ mod ownership;
 mod problems;
 mod readiness;
 mod restarts;
+mod seed_lookups;
 #[cfg(feature = "system-tests")]
 mod steady_writes;
 mod survival;

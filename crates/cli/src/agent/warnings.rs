@@ -70,3 +70,19 @@ pub(crate) fn problems(node: &Node) -> Vec<(String, Problem)> {
     }
     problems
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_findings_of_an_older_lead_lose_their_tickets() {
+        let node = Node::builder("test").bind("127.0.0.1:0").start().await.unwrap();
+        let findings =
+            |text: &str| Findings { warnings: vec![text.into()], failure: Some(text.into()) };
+        let with_ticket = findings(&format!("uses hc1_{}", "Abcd".repeat(20)));
+        publish(&node, "g", &with_ticket, Duration::from_secs(3_600));
+        let stored = Vec::from_iter(published(&node).map(|(_, _, findings)| findings));
+        assert_eq!(stored, [findings("uses [secret]")]);
+    }
+}

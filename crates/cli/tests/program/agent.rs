@@ -247,6 +247,15 @@ fn an_agent_that_waits_for_more_members_does_not_blame_its_seed() {
 }
 
 #[test]
+fn an_agent_whose_seed_is_down_does_not_blame_the_number_of_members() {
+    let (_held, closed) = crate::inspect::closed_port();
+    let lost = Agent::start("lost", &["--seed", &closed]);
+    eventually("it has a problem", || lost.view()["problems"][0].is_object());
+    let reason = "joining: no seed has accepted this node yet; see the log\n";
+    assert_eq!(lost.request("GET", "/readyz", ""), (503, reason.to_owned()));
+}
+
+#[test]
 fn a_web_page_cannot_make_an_agent_leave() {
     let agent = Agent::start("a", &[]);
     let origin = "Origin: http://page.example\r\n";

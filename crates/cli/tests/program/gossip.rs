@@ -101,6 +101,20 @@ fn a_local_cluster_takes_a_longest_period_if_its_detector_has_one() {
 }
 
 #[test]
+fn a_range_error_names_a_typed_detection_time_as_a_flag() {
+    assert_refused(
+        &[
+            "agent",
+            "--bind=127.0.0.1:0",
+            "--detector=swim",
+            "--detection-time=10s",
+            "--period-max=1s",
+        ],
+        &["or change period (2s) or --detection-time (10s)"],
+    );
+}
+
+#[test]
 fn a_scenario_that_ignores_period_max_runs_with_a_warning() {
     for (detector, warns) in [("engine.detector=observers", true), ("engine.detector=swim", false)]
     {

@@ -168,7 +168,10 @@ fn a_rule_or_a_state_file_that_cannot_work_is_refused() {
     ];
     assert_refused(&[&lead[..], &["--sync=2"]].concat(), &["more than 2"]);
     voter.write("other", "precious");
-    assert_refused(&lead, &["--state"]);
+    // Without a lease record, there is no primary to demote.
+    let on_demote = format!("--on-demote=echo demoted > {}/log", voter.path());
+    assert_refused(&[&lead[..], &[&on_demote]].concat(), &["--state"]);
+    assert_eq!(voter.written("log"), "");
     assert_eq!(voter.written("other"), "precious");
 }
 

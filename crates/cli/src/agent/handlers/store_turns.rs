@@ -44,5 +44,13 @@ mod tests {
         assert_eq!(turns.take(long_copy).now_or_never(), Some(()));
         assert_eq!(turns.take(|| ()).now_or_never(), None);
         turns.take(|| ()).await;
+
+        // On a busy machine, even an empty copy can take long.
+        let mut yields = 0;
+        while turns.take(|| ()).now_or_never().is_none() {
+            yields += 1;
+            assert!(yields < 100, "a short copy does not end the yielding");
+            turns.take(|| ()).await;
+        }
     }
 }

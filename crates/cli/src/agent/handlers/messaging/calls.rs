@@ -113,3 +113,16 @@ fn describe(member: String, result: Result<Bytes, CallError>, late_at: Instant) 
         Err(error) => CallEvent::Failed { member, error: error.to_string() },
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_any_handler_loses_its_ticket() {
+        let failure = CallFailure::Failed(format!("uses hc1_{}", "Abcd".repeat(20)));
+        let error = CallError::Service { member: "b".into(), service: "s".into(), failure };
+        let event = describe("b".into(), Err(error), Instant::now());
+        assert!(matches!(event, CallEvent::Failed { error, .. } if error == "uses [secret]"));
+    }
+}

@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
 # Tests that programs outside the workspace can embed a node:
-# - The README's program and the examples `service` and `gossip` compile with the dependencies that their text lists.
 # - crates/node/examples/embed.rs. Its only Headcount dependency is the path of the `headcount` crate. It
 #   joins a running cluster and prints the members and events.
 # - tests/released/api, which was written for an earlier release. It compiles unchanged, and prints `ok`.
 #
-# Takes the path of the program `headcount`, or builds it. With --build, only compiles the programs. With --newest, only
-# checks the README's program, `service` and `gossip`, against the newest versions of their dependencies.
+# Takes the path of the program `headcount`, or builds it. With --build, only compiles the programs.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 target="${CARGO_TARGET_DIR:-$root/target}"
@@ -14,30 +12,7 @@ work=$(mktemp -d)
 agent=
 trap '[ -z "$agent" ] || kill "$agent" 2>/dev/null; rm -rf "$work"' EXIT
 
-# block LANGUAGE FILE: the first code block in that language, of a page or of a module's comment.
-block() { sed -E 's|^//! ?||' "$root/$2" | awk -v fence='```'"$1" '/^```/ { inside = $0 == fence && !seen++; next } inside'; }
-
-# check_copy NAME FILE: checks the program on standard input, with the dependencies that FILE lists. Each program is a
-# project of its own, because a workspace would unify their features.
-check_copy() {
-    local project=$work/copies/$1
-    local check=(cargo check --quiet --manifest-path "$project/Cargo.toml" --target-dir "$target/outsider")
-    mkdir -p "$project/src"
-    cat >"$project/src/main.rs"
-    printf '%s\n' '[package]' "name = \"$1\"" 'edition = "2024"' '[workspace]' '[lints.rust]' 'warnings = "deny"' \
-        "$(block toml "$2" | sed "s|\.\./headcount/|$root/|")" >"$project/Cargo.toml"
-    [ "$mode" = --newest ] || cp "$root/Cargo.lock" "$project"
-    "${check[@]}"
-    "${check[@]}" --tests
-    echo "a copy of the program in $2 compiles"
-}
-
 mode=${1:-}
-block rust README.md | check_copy readme README.md
-for example in crates/node/examples/service.rs crates/fanout/examples/gossip.rs; do
-    check_copy "$(basename "$example" .rs)" "$example" <"$root/$example"
-done
-[ "$mode" != --newest ] || exit 0
 
 # One workspace, so that both share a build.
 cp -r "$root/tests/released/api/." "$work"

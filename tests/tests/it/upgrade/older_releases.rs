@@ -123,9 +123,12 @@ async fn stop_together(state: &Path) {
     a.shutdown().await;
 }
 
+/// Releases before 0.1.10 ignore `left_together`, so they must not find the peer in another field.
 #[test]
-fn after_a_scale_down_every_release_reads_the_state_file_and_expects_no_peer() {
-    for older in RELEASES.into_iter().filter_map(|(release, _)| older(release)) {
+fn after_a_scale_down_every_release_reads_the_state_file_and_the_earlier_ones_expect_no_peer() {
+    let first_to_expect = RELEASES.iter().position(|it| it.0 == "0.1.10").expect("a release");
+    for (index, (release, _)) in RELEASES.into_iter().enumerate() {
+        let Some(older) = older(release) else { continue };
         let folder = tempfile::tempdir().expect("a folder");
         let state = folder.path().join("state");
         stop_together(&state);
@@ -136,6 +139,12 @@ fn after_a_scale_down_every_release_reads_the_state_file_and_expects_no_peer() {
         command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
         let agent = Agent::spawn("a", command);
         eventually("the ban is restored", || agent.get("/v1/bans")[0]["name"] == "stranger");
+        if index >= first_to_expect {
+            // The host of b refuses connections, so the agent reports b but has no doubt.
+            eventually("it misses b", || agent.get("/v1/view").to_string().contains("old_peers"));
+            continue;
+        }
+
         eventually("it is ready", || request(&agent.http, "GET", "/readyz", "").0 == 200);
         let view = agent.get("/v1/view");
         assert!(

@@ -224,6 +224,11 @@ fn a_restarted_agent_accepts_its_earlier_session() {
         member(&b, "job").is_some_and(|job| job["address"] == session["address"])
     });
     // A renewal just after the takeover of the name can be refused: see docs/known-faults.md.
-    eventually("it is renewed", || put(&a, "job?ttl=10m", "").0 == 200);
+    eventually("it is renewed, and b sees it", || {
+        let (status, session) = put(&a, "job?ttl=10m", "");
+        status == 200
+            && is(&b, "job", "alive")
+            && member(&b, "job").is_some_and(|job| job["address"] == session["address"])
+    });
     assert_eq!(put(&b, "job", "").0, 409);
 }

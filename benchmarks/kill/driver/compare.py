@@ -35,8 +35,8 @@ Idle CPU time varies with the machine, so compare figures only within one run. A
 kinship node, and wakes more often.
 
 For the published tables, each system had its own command (`--systems NAME`). The six commands started 10 s apart, and
-ran side by side on an otherwise idle machine. Steps 6 (`--rows stall --rounds 1 --stalls 10`) and 8 (`--rows return`)
-had their own commands, which ran side by side on a busy machine.
+ran side by side on an otherwise idle machine. The row on stalls had its own commands (`--rows stall --rounds 1
+--stalls 10`), which ran side by side on a busy machine.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Measures the start of a whole cluster through one seed.
 
-The figures for 400 processes in docs/measurements/kill.md are medians of five alternating rounds, or of three for the
-start of all processes at once. They have these causes:
+The figures for 400 processes in docs/measurements/kill.md are medians of five alternating rounds. They have these
+causes:
 
 - Each Headcount member gossips the joins. It opens TCP connections to join, to check the ports of its changing
   neighbors, and for fast crash detection. All members share the machine's cores, so this CPU time also decides the

@@ -139,3 +139,8 @@ fn a_mix_with_0_1_9_is_accurate() {
 fn a_mix_with_0_1_10_is_accurate() {
     is_no_worse_than_0_1_2("a_mix_with_0_1_10_is_accurate", "0.1.10");
 }
+
+#[test]
+fn a_mix_with_0_1_11_is_accurate() {
+    is_no_worse_than_0_1_2("a_mix_with_0_1_11_is_accurate", "0.1.11");
+}

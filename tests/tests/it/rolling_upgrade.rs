@@ -195,4 +195,7 @@ upgrades! {
     from_0_1_10_with_the_seeds_last_and_no_state_files: "0.1.10", Last, false;
     from_0_1_10_with_the_seeds_first_and_state_files: "0.1.10", First, true;
     from_0_1_10_with_the_seeds_together: "0.1.10", Together, false;
+    from_0_1_11_with_the_seeds_last_and_no_state_files: "0.1.11", Last, false;
+    from_0_1_11_with_the_seeds_first_and_state_files: "0.1.11", First, true;
+    from_0_1_11_with_the_seeds_together: "0.1.11", Together, false;
 }

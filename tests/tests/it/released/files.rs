@@ -252,6 +252,19 @@ fn the_files_stored_by_0_1_10_are_read() {
     assert_read(&stored);
 }
 
+#[test]
+fn the_files_stored_by_0_1_11_are_read() {
+    let stored = Stored {
+        release: "0.1.11",
+        key_id: "0f",
+        last_token: 1_799_037_879_857,
+        ban_until_ms: 3_376_917_890_967,
+        is_drained: true,
+        detection_time_s: 5.0,
+    };
+    assert_read(&stored);
+}
+
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// The number and the commit of each release.
-const RELEASES: [(&str, &str); 11] = [
+const RELEASES: [(&str, &str); 12] = [
     ("0.1.0", "6174293"),
     ("0.1.1", "3fb17be"),
     ("0.1.2", "c4d05c6"),
@@ -26,6 +26,7 @@ const RELEASES: [(&str, &str); 11] = [
     ("0.1.8", "866692e"),
     ("0.1.9", "0fdeec4"),
     ("0.1.10", "ff2b936"),
+    ("0.1.11", "3a73d3d"),
 ];
 
 /// The first three are the voters. The last one leads a group.
@@ -239,6 +240,6 @@ fn upgrade_and_roll_back_with_a_value(release: &str, port: u16) {
 }
 
 #[test]
-fn a_running_cluster_of_0_1_10_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back_with_a_value("0.1.10", 27_949);
+fn a_running_cluster_of_0_1_11_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.11", 27_948);
 }

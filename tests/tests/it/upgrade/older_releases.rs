@@ -107,6 +107,11 @@ fn a_running_cluster_of_0_1_9_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back_with_a_value("0.1.9", 27_959);
 }
 
+#[test]
+fn a_running_cluster_of_0_1_10_is_upgraded_and_rolled_back() {
+    upgrade_and_roll_back_with_a_value("0.1.10", 27_949);
+}
+
 /// Writes the state file of `a`, which bans a name and then stops together with its only peer.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn stop_together(state: &Path) {

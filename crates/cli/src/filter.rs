@@ -119,7 +119,7 @@ impl Filter {
 
 /// Flags set a tag without its quotes and blanks, but files and the HTTP API keep them. Both forms
 /// match.
-fn has_tag(member: &MemberView, tag: &str) -> bool {
+pub(crate) fn has_tag(member: &MemberView, tag: &str) -> bool {
     let has = |key: &str, value: &str| member.tags.get(key).is_some_and(|it| it == value);
     match tag.split_once('=') {
         Some((key, value)) => {

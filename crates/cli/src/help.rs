@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str); 6] = [
     ("Commands to run a cluster", "local agent sim"),
     (
         "Commands to inspect a cluster",
-        "members health doctor explain view diff ui events rtt report quorum",
+        "members health doctor explain view diff ui events rtt report quorum owner",
     ),
     ("Commands for scripts and services", "wait watch state publish subscribe serve call"),
     ("Commands to change a cluster", "join leave drain undrain tag set evict unban bans forget"),

@@ -37,8 +37,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::commands::{
-    agent_admin, bans, diff, events, explain, group_admin, health, keys, leaders, members, package,
-    quorum, rtt, state, view, wait,
+    agent_admin, bans, diff, events, explain, group_admin, health, keys, leaders, members, owner,
+    package, quorum, rtt, state, view, wait,
 };
 use crate::failure::Failure;
 use crate::show::terminal::Terminal;
@@ -81,6 +81,8 @@ enum Command {
     Wait(wait::Args),
     /// Prints the round-trip time, jitter and packet loss between two members
     Rtt(rtt::Args),
+    /// Prints which member owns each key of a sharded service
+    Owner(owner::Args),
     /// Prints recent membership events, or follows new ones
     Events(events::Args),
     /// Runs a command or rewrites a file whenever the selected members change
@@ -241,6 +243,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Ui(args) => block_on(ui::run(args)),
         Command::Wait(args) => block_on(wait::run(args)),
         Command::Rtt(args) => block_on(rtt::run(args)),
+        Command::Owner(args) => block_on(owner::run(args)),
         Command::Join(args) => block_on(agent_admin::join(args)),
         Command::Leave(args) => block_on(agent_admin::leave(args)),
         Command::Drain(args) => block_on(agent_admin::drain(args)),

@@ -12,6 +12,7 @@ pub(crate) mod health;
 pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;
+pub(crate) mod owner;
 pub(crate) mod package;
 pub(crate) mod quorum;
 mod releases;

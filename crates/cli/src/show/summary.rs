@@ -133,16 +133,17 @@ pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
 /// The node's own doubt in a line. `None` without a doubt, or if the heading is `NOT JOINED`, which
 /// says the same.
 pub(crate) fn doubt(doubt: Option<&DoubtView>, view: &View, terminal: &Terminal) -> Option<String> {
-    let doubt = doubt.filter(|_| view.joined)?;
+    doubt.filter(|_| view.joined).map(|doubt| doubt_line(doubt, view, terminal))
+}
+
+/// Names a doubt, and what it means for the node's keys.
+pub(crate) fn doubt_line(doubt: &DoubtView, view: &View, terminal: &Terminal) -> String {
     let title = terminal.paint(&escape_controls(&doubt.reason).to_uppercase(), Some(Colour::Red));
     let why = match doubt.silent_peers {
         0 => "may not know its cluster".to_owned(),
         count => format!("expects {} but has no contact", plural(count as u64, "peer")),
     };
-    Some(
-        terminal
-            .wrap(&format!("{title}  {} {why}, so it is in doubt and owns no key", view.node), 2),
-    )
+    terminal.wrap(&format!("{title}  {} {why}, so it is in doubt and owns no key", view.node), 2)
 }
 
 /// Whether a problem is about the node that reports it, or about its seeds, and not about another

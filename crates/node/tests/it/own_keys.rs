@@ -6,6 +6,9 @@ use headcount::ownership::{Ownership, OwnershipChanges};
 use headcount::testing::Cluster;
 use headcount::{Doubt, Member, Node, Serving};
 use tokio::time::{Instant, sleep, timeout};
+use tracing::Level;
+
+use crate::log::logged;
 
 const SECOND: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -177,4 +180,105 @@ async fn a_node_that_is_joining_or_excluded_does_not_go_on_alone() {
         let mut changes = node.watch_ownership(is_worker).go_on_alone_after(Duration::ZERO);
         assert_eq!(items(&mut changes).await, [(0, doubt)]);
     }
+}
+
+/// The workers `a`, `b` and `c`, which are also the voters, and the member `x`.
+async fn three_voters() -> (Cluster, Node) {
+    let mut cluster = Cluster::new(1);
+    for name in ["a", "b", "c"] {
+        cluster.add(name, |builder| builder.tag("role", "worker").voters(["a", "b", "c"])).await;
+    }
+    cluster.add("x", |builder| builder.voters(["a", "b", "c"])).await;
+    sleep(30 * SECOND).await;
+    let node = cluster.node("a").clone();
+    (cluster, node)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_required_quorum_takes_the_keys_of_a_minority_that_has_no_doubt() {
+    let (cluster, node) = three_voters().await;
+    let share = count(|key| node.owns(key, is_worker));
+    let mut changes = node.watch_ownership(is_worker).require_quorum();
+    assert_eq!(items(&mut changes).await, [(share, "")]);
+
+    for _ in 0..2 {
+        cluster.cut(["a", "x"], ["b", "c"]);
+        assert!(until(&mut changes, (0, "")).await <= 5 * SECOND);
+        assert!(items(&mut changes).await.iter().all(|item| *item == (0, "")));
+        assert_eq!(count(|key| node.owns(key, is_worker)), KEYS);
+        cluster.heal();
+        until(&mut changes, (share, "")).await;
+        items(&mut changes).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_gets_its_keys_as_soon_as_it_has_the_required_quorum() {
+    let mut cluster = Cluster::new(1);
+    let node = cluster.add("a", |builder| builder.tag("role", "worker").voters(["v"])).await;
+    cluster.add("v", |builder| builder.voters(["v"])).await;
+    sleep(SECOND).await;
+    let mut changes = node.watch_ownership(is_worker).require_quorum();
+    assert_eq!(summary(&changes.next().await.unwrap()), (0, ""));
+
+    let majority = async {
+        cluster.until(|| node.quorum().is_majority()).await;
+        Instant::now()
+    };
+    let keys = async {
+        until(&mut changes, (KEYS, "")).await;
+        Instant::now()
+    };
+    let (majority_at, keys_at) = tokio::join!(majority, keys);
+    assert!(keys_at <= majority_at, "{:?} late", keys_at - majority_at);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_node_loses_its_keys_at_the_end_of_its_lease() {
+    let (mut cluster, node) = three_voters().await;
+    let mut changes = node.watch_ownership(is_worker).require_quorum();
+    changes.next().await;
+    cluster.freeze("a").await;
+    sleep(SECOND / 100).await;
+    let lease = node.quorum().lease().unwrap();
+    let took = until(&mut changes, (0, "")).await;
+    assert!((lease..lease + SECOND / 100).contains(&took), "{took:?}, not {lease:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_required_quorum_overrides_going_on_alone_even_on_the_only_voter() {
+    let mut cluster = Cluster::new(1);
+    let node = cluster.add("a", |builder| builder.tag("role", "worker").voters(["a"])).await;
+    cluster.add("b", |builder| builder.voters(["a"])).await;
+    sleep(30 * SECOND).await;
+    let stream = || node.watch_ownership(is_worker);
+    let mut streams = [
+        stream().go_on_alone_after(Duration::ZERO).require_quorum(),
+        stream().require_quorum().go_on_alone_after(Duration::ZERO),
+    ];
+    for changes in &mut streams {
+        assert_eq!(items(changes).await, [(KEYS, "")]);
+    }
+
+    cluster.cut(["a"], ["b"]);
+    for changes in &mut streams {
+        assert_eq!(items(changes).await, [(0, "alone")]);
+    }
+    assert!(node.quorum().is_majority());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_required_quorum_that_is_not_configured_gives_no_key_and_a_warning() {
+    let lines = logged(Level::WARN, async {
+        let (cluster, node) = pair().await;
+        let mut changes = node.watch_ownership(is_worker).require_quorum();
+        assert_eq!(items(&mut changes).await, [(0, "")]);
+
+        let (configured, node) = three_voters().await;
+        drop(node.watch_ownership(is_worker).require_quorum());
+        (cluster, configured)
+    })
+    .await;
+    let warnings = lines.iter().filter(|line| line["message"].to_string().contains("never own"));
+    assert_eq!(warnings.count(), 1);
 }

@@ -1,0 +1,177 @@
+//! The limits that the guide to sharding states, with its figures.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use headcount::member::MemberId;
+use headcount::ownership::scores;
+use headcount::{Doubt, Serving};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::journal::Journal;
+use super::service::{GRACE, KEYS, Mode, Service};
+use super::{CALM, Outcome, SECOND, in_virtual_time, is_worker, keys, lone_worker};
+
+const THREE: [&str; 3] = ["a", "b", "c"];
+const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+#[tokio::test(start_paused = true)]
+async fn in_a_rolling_deploy_half_of_the_ended_jobs_get_no_grace() {
+    let mut service = Service::start(1, &THREE, Mode::Plain).await;
+    let since = Instant::now();
+    for name in THREE {
+        service.stop_and_leave(name).await;
+        sleep(SECOND).await;
+        service.add(name).await;
+        sleep(15 * SECOND).await;
+    }
+    let ended = service.journal.ended_since(since);
+    let committed = ended.iter().filter(|run| run.has_committed).count();
+    assert_eq!((ended.len(), committed), (2 * KEYS, KEYS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_or_a_leave_before_the_stop_gives_no_grace() {
+    let service = Service::start(1, &THREE, Mode::Plain).await;
+    service.cluster.node("a").set_serving(Serving::Draining).await.unwrap();
+    service.jobs["a"].stop(GRACE).await;
+    service.cluster.node("b").leave(3 * SECOND).await;
+    service.jobs["b"].stop(GRACE).await;
+    assert_eq!(service.check(1, "both stops").await, "c");
+    assert!(service.journal.runs().iter().all(|run| !run.has_committed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_runs_the_keys_of_a_stopped_runner() {
+    let service = Service::start(1, &THREE, Mode::Plain).await;
+    let own = service.jobs["a"].running().len();
+    service.jobs["a"].stop(Duration::ZERO).await;
+    sleep(10 * CALM).await;
+    assert!(own > 0);
+    assert_eq!(service.journal.running().len(), KEYS - own);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_leaves_is_dropped_in_that_call() {
+    let (mut cluster, node) = lone_worker().await;
+    cluster.add("b", |builder| builder).await;
+    cluster.agreement().await;
+    cluster.delay(SECOND / 100, ["a", "b"], ["a", "b"]);
+    let own = node.clone();
+    let _jobs = node.watch_ownership(is_worker).spawn_jobs(["job"], move |_| {
+        let node = own.clone();
+        async move {
+            node.leave(3 * SECOND).await;
+            node.shutdown().await;
+            Outcome::Ok(())
+        }
+    });
+    assert!(timeout(10 * CALM, node.stopped()).await.is_err());
+    assert_eq!(node.doubt(), Some(Doubt::Excluded));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_is_removed_and_added_at_once_keeps_its_job() {
+    let (_cluster, node) = lone_worker().await;
+    let journal = Journal::default();
+    let noted = journal.clone();
+    let changes = node.watch_ownership(is_worker);
+    let jobs = changes.spawn_jobs(["job"], move |job| noted.endless_job(&job));
+    sleep(SECOND).await;
+    jobs.set_keys(keys(0));
+    jobs.set_keys(["job"]);
+    sleep(SECOND).await;
+    assert_eq!((journal.starts(), journal.running().len()), (1, 1));
+}
+
+#[test]
+fn twelve_jobs_leave_one_of_six_workers_idle_in_over_half_of_all_sets_of_names() {
+    let has_idle_worker = |set: &usize| {
+        let workers = [0, 1, 2, 3, 4, 5].map(|number| MemberId::of(&format!("w{set}-{number}")));
+        let owner = |key: &String| workers.map(scores(key.as_bytes())).into_iter().max();
+        let owners = keys(12).iter().filter_map(owner).map(|(_, id)| id).collect::<BTreeSet<_>>();
+        owners.len() < workers.len()
+    };
+    // Random owners would give 562.
+    let sets = (0..1_000).filter(has_idle_worker).count();
+    assert!((501..620).contains(&sets), "{sets}");
+}
+
+#[test]
+fn two_jobs_of_a_key_can_overlap_despite_a_quorum() {
+    let overlap = async |seed: u64| {
+        let service = Service::start(seed, &FIVE, Mode::Voters).await;
+        sleep(Duration::from_millis(seed * 137 % 2_500)).await;
+        let since = Instant::now();
+        let (minority, majority) = FIVE.split_at(2 - seed as usize % 2);
+        service.cluster.cut(minority, majority);
+        sleep(Duration::from_millis(3_000 + seed * 7_919 % 30_000)).await;
+        service.cluster.heal();
+        service.check(1, "the heal").await;
+        service.journal.longest_overlap(since)
+    };
+    let overlaps = headcount_tiers::seeds(0..10, 200).map(|seed| in_virtual_time(overlap(seed)));
+    let longest = overlaps.max().unwrap();
+    eprintln!("the longest overlap: {longest:?}");
+    assert!(!longest.is_zero());
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_an_expected_size_a_replaced_host_stops_every_job() {
+    let mut service = Service::start(1, &THREE, Mode::ExpectedSize).await;
+    service.kill_host("b").await;
+    assert_eq!(service.check(1, "the death of a host").await, "ac");
+    service.add("b2").await;
+    sleep(10 * CALM).await;
+    service.check(0, "the replacement").await;
+
+    service.cluster.node("a").forget(&["b"]).await.unwrap();
+    assert_eq!(service.check(1, "forget").await, "ab2c");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_of_voters_that_waits_only_for_readiness_stops_every_job() {
+    let mut service = Service::start(1, &THREE, Mode::Voters).await;
+    let since = Instant::now();
+    for name in THREE {
+        service.jobs[name].stop(Duration::ZERO).await;
+        service.stop_and_leave(name).await;
+        sleep(SECOND).await;
+        service.add(name).await.ready().await.unwrap();
+        sleep(SECOND).await;
+    }
+    service.check(1, "the deploy").await;
+    assert!(!service.journal.longest_time_without_jobs(since).is_zero());
+    assert!(service.journal.restarts_in_place(since) > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_runs_the_keys_of_a_member_without_a_majority() {
+    let mut service = Service::start(1, &FIVE, Mode::Voters).await;
+    service.stop_and_leave("e").await;
+    service.stop_and_leave("d").await;
+    assert_eq!(service.check(1, "two leaves").await, "abc");
+    let of_c = service.jobs["c"].running();
+
+    service.cluster.cut(["a"], ["b"]);
+    sleep(10 * CALM).await;
+    assert!(service.journal.running().iter().map(|(key, _)| key).eq(&of_c));
+    assert!(of_c.len() < KEYS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_restarts_while_its_seeds_are_dead_does_not_go_on_alone() {
+    let mut service = Service::start(1, &["a", "b"], Mode::GoOnAloneAfter(10 * SECOND)).await;
+    let seed = service.cluster.node("b").address();
+    service.kill_host("b").await;
+    assert_eq!(service.check(1, "the death of a host").await, "a");
+
+    service.kill("a").await;
+    let node = service.add_with("a", |builder| builder.seeds([seed])).await;
+    service.check(0, "the restart").await;
+    assert_eq!(node.doubt(), Some(Doubt::Joining));
+
+    service.cluster.heal();
+    service.add("b").await;
+    assert_eq!(service.check(1, "the return of the host").await, "ab");
+}

@@ -72,3 +72,5 @@ mod upgrade;
 mod watch;
 #[cfg(feature = "system-tests")]
 mod wills;
+#[cfg(feature = "system-tests")]
+mod workers;

@@ -15,6 +15,7 @@ mod error;
 mod fork;
 mod heartbeat;
 mod inspect;
+mod jobs;
 mod lead;
 mod log;
 mod members;
@@ -43,6 +44,7 @@ mod _native {
         fork::Pause,
         heartbeat::{History, Monitor},
         inspect::inspect,
+        jobs::{Job, Jobs},
         lead::Seat,
         members::Members,
         node::{Node, start},

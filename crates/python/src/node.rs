@@ -8,6 +8,7 @@ use futures_util::{StreamExt, stream};
 use headcount::Doubt;
 use headcount::NodeError;
 use headcount::member::Tags;
+use headcount::ownership::OwnershipChanges;
 use headcount_arbiter::Elections;
 use pyo3::prelude::*;
 
@@ -15,6 +16,7 @@ use crate::call::{Request, Scope};
 use crate::error::{check_running, duration, invalid, of_node};
 use crate::fork::{ProcessBound, lock};
 use crate::heartbeat::{Reliability, reliabilities};
+use crate::jobs::{self, Jobs};
 use crate::lead::{self, LeaderRow};
 use crate::members::{EventRow, Members, Row};
 use crate::options::{Options, serving, with_ports};
@@ -66,6 +68,18 @@ impl Node {
     fn running(&self) -> PyResult<&headcount::Node> {
         let node = self.node.get()?;
         check_running(node).map(|()| node)
+    }
+
+    fn ownership_changes(
+        &self,
+        tags: Tags,
+        go_on_alone_after: Option<f64>,
+    ) -> PyResult<OwnershipChanges> {
+        let mut changes = self.running()?.watch_ownership(with_tags(tags));
+        if let Some(seconds) = go_on_alone_after {
+            changes = changes.go_on_alone_after(duration("go_on_alone_after", seconds)?);
+        }
+        Ok(changes)
     }
 
     fn run<T: Value, F>(&self, command: impl FnOnce(headcount::Node) -> F) -> PyResult<Source>
@@ -166,11 +180,24 @@ impl Node {
     }
 
     fn watch_ownership(&self, tags: Tags, go_on_alone_after: Option<f64>) -> PyResult<Source> {
-        let mut changes = self.running()?.watch_ownership(with_tags(tags));
-        if let Some(seconds) = go_on_alone_after {
-            changes = changes.go_on_alone_after(duration("go_on_alone_after", seconds)?);
+        Ok(Source::stream(self.ownership_changes(tags, go_on_alone_after)?.map(Ownership)))
+    }
+
+    /// `grace` is only checked, so that a wrong value fails before any job starts.
+    fn run_jobs(
+        &self,
+        keys: Vec<String>,
+        tags: Tags,
+        require_quorum: bool,
+        go_on_alone_after: Option<f64>,
+        grace: f64,
+    ) -> PyResult<(Jobs, Source)> {
+        duration("grace", grace)?;
+        let mut changes = self.ownership_changes(tags, go_on_alone_after)?;
+        if require_quorum {
+            changes = changes.require_quorum();
         }
-        Ok(Source::stream(changes.map(Ownership)))
+        Ok(jobs::run(self.node.get()?.clone(), changes, keys))
     }
 
     fn ready(&self) -> PyResult<Source> {

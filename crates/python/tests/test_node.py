@@ -247,7 +247,7 @@ def test_the_package_has_types_and_help():
     for node in Node, headcount.blocking.Node:
         text = pydoc.render_doc(node)
         assert [name for name in inspect.signature(node).parameters if f"    {name}: " not in text] == []
-    assert [it for it in dir(Node) if it[0] != "_"] == [it for it in dir(headcount.blocking.Node) if it[0] != "_"]
+    assert {name for name in set(dir(Node)) ^ set(dir(headcount.blocking.Node)) if name[0] != "_"} == {"run_jobs"}
 
 
 async def test_no_error_quotes_a_misplaced_ticket():

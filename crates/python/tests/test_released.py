@@ -17,7 +17,7 @@ from support import RELEASED
 
 # Their constructors are private.
 MADE_BY_NODES = (Seat, Stream, blocking.Seat, events.Event, store.BlockingStore, store.SharedMap, store.Store)
-MADE_BY_NODES += (headcount.Assignment, headcount.AssignmentChange, headcount.Ownership)
+MADE_BY_NODES += (headcount.Assignment, headcount.AssignmentChange, headcount.Ownership, headcount.Job, headcount.Jobs)
 PROTOCOLS = re.compile(r"__(a?(enter|exit|iter|next)|(get|set|del)item|bool|contains|len)__")
 
 

@@ -10,6 +10,7 @@ Begin with `Node`, or `headcount.blocking.Node` without asyncio. All times are s
 
 from . import _native, blocking, events, store
 from ._base import new_ticket
+from ._jobs import Job, Jobs
 from ._members import Member, Members, Serving, Status
 from ._node import Node, Seat
 from ._ownership import Assignment, AssignmentChange, Ownership
@@ -47,6 +48,8 @@ __all__ = [
     "ForkedError",
     "HeadcountError",
     "Health",
+    "Job",
+    "Jobs",
     "Leader",
     "LimitError",
     "Member",

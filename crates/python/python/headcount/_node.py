@@ -8,11 +8,12 @@ from typing import Self, TypeAlias
 from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name
 from ._base import BaseNode, BaseSeat, handling, leave_time
-from ._members import Member, Members, Serving
+from ._jobs import Jobs, Work, check_work, to_keys
+from ._members import Member, Members, Serving, check_tags
 from ._process import LEAVE_TIMEOUT_S
 from ._records import Call
 from ._wait import Stream, result
-from .errors import CallError, SeatLostError
+from .errors import CallError, NotRunningError, SeatLostError
 from .store import Store
 
 Handler: TypeAlias = Callable[[Call], Awaitable[Data | None] | Data | None]
@@ -134,6 +135,56 @@ class Node(BaseNode):
         # The task lives while it waits, since the loop holds its bell.
         task = loop.create_task(_serve(service, handler, calls), name=f"headcount service {service}")
         task.add_done_callback(lambda _: calls.close())
+
+    @asynccontextmanager
+    async def run_jobs(
+        self,
+        keys: Iterable[str],
+        work: Work,
+        *,
+        tags: Mapping[str, str] | None = None,
+        require_quorum: bool = False,
+        go_on_alone_after: float | None = None,
+        grace: float = 3.0,
+    ) -> AsyncGenerator[Jobs, None]:
+        """Run a task for each of the keys that this node owns, while the block runs.
+
+            async with node.run_jobs(["mail", "reports"], work, tags={"role": "worker"}):
+                await shutdown.wait()
+
+        A job that raises or returns is logged, and starts again after a pause that doubles from 0.1 to 30 seconds. A
+        job that is done for good awaits `Job.stopping`. A job whose key is lost is cancelled. This is not a lock: the
+        job may take further steps before the cancellation arrives, and the key's next owner does not wait for it.
+
+        Leaving the block in any way signals `Job.stopping`, and cancels the jobs that still run after `grace`. A
+        cancellation during the grace ends the grace. The block's exit, and a key's next job on this node, wait until a
+        cancelled task has ended, however long that takes.
+
+        Args:
+            keys: The keys of all jobs, the same on every node.
+            work: A coroutine function that takes a `Job`.
+            tags: The keys are spread over the serving members with these tags. Default: all serving members.
+            require_quorum: Run no job without a `quorum`. This overrides `go_on_alone_after`.
+            go_on_alone_after: Seconds after which a node that is "alone" runs every job. See `watch_ownership`.
+            grace: Seconds that the jobs get to return after the block.
+
+        Raises:
+            ConfigError: An argument is invalid.
+            NotRunningError: The node does not run. If it stops during the block, the jobs and the block are cancelled.
+        """
+        check_work(work)
+        tags = dict(tags or {})
+        check_tags(tags)
+        runner, starts = self._node.run_jobs(to_keys(keys), tags, require_quorum, go_on_alone_after, grace)
+        jobs = Jobs(runner, starts, work)
+        try:
+            async with jobs._until_ended() as scope:
+                yield jobs
+            if scope.expired() or runner.has_ended():
+                cause = "their tasks were cancelled" if self.is_running else "the node has stopped"
+                raise NotRunningError(f"the jobs have ended, because {cause}; leave the block of run_jobs first")
+        finally:
+            await jobs._stop(grace)
 
     @asynccontextmanager
     async def lead(self, group: str, *, lease: float = 3.0, fitness: int = 0) -> AsyncGenerator[Seat, None]:

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use headcount::ownership::Jobs;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
@@ -22,6 +22,25 @@ async fn jobs_end_for_good_with_stop_with_the_handle_and_with_the_node() {
     assert_eq!(service.check(0, "the end").await, "");
     timeout(SECOND, service.jobs["a"].stop(GRACE)).await.unwrap();
     timeout(SECOND, service.jobs["c"].stopped()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_has_woken_takes_no_step_once_the_handle_is_dropped() {
+    let (_cluster, node) = lone_worker().await;
+    let (wake, woken) = watch::channel(());
+    let (step, mut steps) = mpsc::unbounded_channel();
+    let jobs = node.watch_ownership(is_worker).spawn_jobs(["job"], move |_| {
+        let mut woken = woken.clone();
+        let step = step.clone();
+        async move {
+            woken.changed().await.map_err(|_| "no sender")?;
+            step.send(()).map_err(|_| "no receiver")
+        }
+    });
+    sleep(SECOND).await;
+    wake.send_replace(());
+    drop(jobs);
+    assert_eq!(steps.recv().await, None);
 }
 
 #[test]

@@ -95,8 +95,8 @@ async fn a_job_that_fails_while_it_stops_is_logged_and_does_not_start_again() {
         cluster
     })
     .await;
-    let texts = ["a stopping job has failed: no commit", "starts again"];
-    assert_eq!(texts.map(|text| count_messages(&lines, text)), [1, 0]);
+    let texts = ["the stopping job", "has failed: no commit", "starts again"];
+    assert_eq!(texts.map(|text| count_messages(&lines, text)), [1, 1, 0]);
 }
 
 #[tokio::test(start_paused = true)]

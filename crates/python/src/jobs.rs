@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 
 use crate::error::duration;
 use crate::fork::ProcessBound;
-use crate::runtime::handle;
 use crate::source::Source;
 
 /// Further jobs wait in the runner until Python has taken these.
@@ -59,9 +58,8 @@ impl Jobs {
 
     /// Begins the stop. A second call can shorten the grace.
     fn stop(&self, grace: f64) -> PyResult<()> {
-        let grace = duration("grace", grace)?;
-        let runner = Arc::clone(self.runner.get()?);
-        handle()?.spawn(async move { runner.stop(grace).await });
+        // The first poll begins the stop, which then goes on without this future.
+        self.runner.get()?.stop(duration("grace", grace)?).now_or_never();
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import time
 from contextlib import nullcontext
 
 import pytest
@@ -163,6 +164,19 @@ def test_the_jobs_get_their_grace_however_the_block_ends(run, error):
             assert asyncio.all_tasks() == {asyncio.current_task()}
 
     run(main())
+
+
+async def test_no_job_starts_after_the_block(node):
+    started = []
+
+    async def work(job):
+        started.append(job.key)
+
+    for _ in range(10):
+        async with node.run_jobs(KEYS, work):
+            # Blocks the event loop while the runner hands over the jobs.
+            time.sleep(0.03)
+    assert started == []
 
 
 @pytest.mark.parametrize("cancellations", [0, 2])

@@ -51,6 +51,7 @@ class Jobs:
         self._tasks: set[asyncio.Task[None]] = set()
         self._running: set[str] = set()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._may_start = True
         self._block: asyncio.Timeout | None = None
         self._spawn(self._dispatch(starts), "headcount jobs").add_done_callback(self._dispatch_ended)
 
@@ -98,7 +99,7 @@ class Jobs:
         try:
             # The key's previous task holds the lock until it has handled its cancellation.
             async with self._locks.setdefault(job.key, asyncio.Lock()):
-                if job.is_stopping:
+                if job.is_stopping or not self._may_start:
                     return
                 self._running.add(job.key)
                 try:
@@ -122,6 +123,8 @@ class Jobs:
 
     async def _stop(self, grace: float) -> None:
         """Stop the runner, and wait for all tasks. A cancellation ends the grace, and is raised after that wait."""
+        # The runner may already have handed over jobs whose tasks have not begun.
+        self._may_start = False
         try:
             self._native.stop(grace)
         except ForkedError:

@@ -22,7 +22,8 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// reaches `suppress`, the member is held back until it has decayed to `reuse`.
 ///
 /// With the defaults, two flaps in a row have no effect. A third within 20 s delays the member by
-/// about 85 s. Each further flap delays it longer, up to `longest`.
+/// about 85 s. Each further flap delays it longer, up to `longest`. A flap counts from when the
+/// node saw it, even if the balancer is polled much later.
 ///
 /// Damping does not apply to the last remaining member, or to a member that was only unreachable
 /// from this node. Nor does it apply to a process that has restarted after fast crash detection
@@ -99,14 +100,15 @@ impl Penalties {
         Penalties { damping, by_member: BTreeMap::new() }
     }
 
-    /// Adds one to the member's penalty, because it went away.
-    pub(crate) fn add(&mut self, member: MemberId, now: Instant) {
-        let value = (self.value(member, now) + 1.0).min(self.damping.ceiling());
-        let was_suppressed = self.by_member.get(&member).is_some_and(|penalty| penalty.suppressed);
+    /// Adds one to the member's penalty, because it went away at the time `at`.
+    pub(crate) fn add(&mut self, member: MemberId, at: Instant) {
+        let value = (self.value(member, at) + 1.0).min(self.damping.ceiling());
+        // The flag alone is stale if the suppression ended while the balancer was idle.
+        let was_suppressed = self.suppressed_until(member, at).is_some();
         let suppressed = was_suppressed || value >= self.damping.suppress;
-        self.by_member.insert(member, Penalty { value, at: now, suppressed });
+        self.by_member.insert(member, Penalty { value, at, suppressed });
         if self.by_member.len() > PENALTIES_MAX {
-            self.drop_smallest(now);
+            self.drop_smallest(at);
         }
     }
 

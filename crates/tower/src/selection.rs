@@ -40,6 +40,8 @@ pub(crate) struct Selection<E> {
     is_in_preferred_zone: bool,
     /// No member that is held back may be inserted before this time.
     recheck_at: Option<Instant>,
+    /// When the node published the latest event that was processed.
+    last_event_at: Option<Instant>,
 }
 
 /// A member as the balancer has it.
@@ -70,26 +72,34 @@ impl<E: Clone + PartialEq> Selection<E> {
             changed: BTreeSet::new(),
             is_in_preferred_zone: false,
             recheck_at: None,
+            last_event_at: None,
         }
     }
 
     /// Processes an event. [`Selection::update`] then returns the changes.
-    pub(crate) fn add_event(&mut self, event: &Event, now: Instant) {
+    ///
+    /// Penalties count from `published_at`. An idle balancer reads the events of hours at once, and
+    /// must not take them for flaps in a row.
+    pub(crate) fn add_event(&mut self, event: &Event, published_at: Instant) {
+        let previous_at = self.last_event_at.replace(published_at);
         match event {
             Event::Snapshot(members) | Event::Gap { members, .. } => {
+                // The times of the missed events are lost. The earliest possible time never makes
+                // an old change look recent.
+                let changed_at = previous_at.unwrap_or(published_at);
                 let mut gone = self.candidates.clone();
                 for member in members {
                     gone.remove(&member.id());
-                    self.update_candidate(member, now);
+                    self.update_candidate(member, changed_at);
                 }
                 for id in gone.into_keys() {
-                    self.remove_candidate(id, now);
+                    self.remove_candidate(id, changed_at);
                 }
             }
-            Event::Forgotten(id) => self.remove_candidate(*id, now),
+            Event::Forgotten(id) => self.remove_candidate(*id, published_at),
             event => {
                 if let Some(member) = event.member() {
-                    self.update_candidate(member, now);
+                    self.update_candidate(member, published_at);
                 }
             }
         }
@@ -106,7 +116,7 @@ impl<E: Clone + PartialEq> Selection<E> {
         }
     }
 
-    fn update_candidate(&mut self, member: &Member, now: Instant) {
+    fn update_candidate(&mut self, member: &Member, changed_at: Instant) {
         let id = member.id();
         if member.is_unreachable() || member.is_proven_dead() {
             // No penalty: the fault may be on this node, or the process cannot return. A crash loop
@@ -118,7 +128,7 @@ impl<E: Clone + PartialEq> Selection<E> {
 
         let usable = self.filter.admits(member);
         let Some(endpoint) = usable.then(|| (self.endpoint_of)(member)).flatten() else {
-            return self.remove_candidate(id, now);
+            return self.remove_candidate(id, changed_at);
         };
 
         let suspect = member.status() == Status::Suspect;
@@ -133,7 +143,7 @@ impl<E: Clone + PartialEq> Selection<E> {
                 self.changed.insert(id);
                 return;
             }
-            self.remove_candidate(id, now);
+            self.remove_candidate(id, changed_at);
         }
 
         let replica = Replica {
@@ -147,10 +157,10 @@ impl<E: Clone + PartialEq> Selection<E> {
         self.changed.insert(id);
     }
 
-    fn remove_candidate(&mut self, id: MemberId, now: Instant) {
+    fn remove_candidate(&mut self, id: MemberId, changed_at: Instant) {
         self.retries.remove(&id);
         if self.candidates.remove(&id).is_some() {
-            self.penalties.add(id, now);
+            self.penalties.add(id, changed_at);
             self.changed.insert(id);
         }
     }

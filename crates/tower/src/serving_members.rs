@@ -171,8 +171,8 @@ impl<E: Clone + PartialEq> ServingMembers<E> {
             if self.ended {
                 return taken > 0;
             }
-            match Pin::new(&mut self.events).poll_next(context) {
-                Poll::Ready(Some(event)) => self.selection.add_event(&event, Instant::now()),
+            match self.events.poll_next_stamped(context) {
+                Poll::Ready(Some((event, at))) => self.selection.add_event(&event, at),
                 Poll::Ready(None) => self.ended = true,
                 Poll::Pending => return taken > 0,
             }

@@ -3,6 +3,7 @@
 mod changes;
 mod damping;
 mod harness;
+mod idle_clients;
 mod load;
 mod mirrors;
 mod retries;

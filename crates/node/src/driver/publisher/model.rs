@@ -216,9 +216,9 @@ impl World {
             "{shown:#?} {rebuilt:#?}"
         );
         assert!(named.iter().all(|id| shown.shared(*id) == rebuilt.shared(*id)));
-        while let Ok(event) = events.try_recv() {
-            self.seen.insert(event.name());
-            match &*event {
+        while let Ok(stamped) = events.try_recv() {
+            self.seen.insert(stamped.event.name());
+            match &stamped.event {
                 Event::Missing(name) => assert!(listed.insert(name.clone())),
                 Event::Removed(name) => assert!(listed.remove(name)),
                 event => listed.extend(event.member().map(|member| member.name().clone())),

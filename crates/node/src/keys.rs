@@ -8,10 +8,12 @@
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let keys = KeyList { keys: vec![keys::generate()?], ..KeyList::default() };
-//! let seeds = vec!["10.0.0.5:7946".to_owned()];
+//! // A DNS name that lists all instances. Fixed addresses go stale when hosts are replaced.
+//! let seeds = vec!["orders.internal:7946".to_owned()];
 //! let ticket = Ticket { cluster: "orders".to_owned(), seeds, keys };
-//! // Pass this text to `Builder::ticket` on every node. Keep it secret.
+//! // Give this text to every node. Keep it secret.
 //! let text = ticket.to_text();
+//! let builder = headcount::Node::builder("orders").ticket(&text).bootstrap_expect(1);
 //! # assert_eq!(text.parse(), Ok(ticket));
 //! # Ok(())
 //! # }

@@ -34,6 +34,9 @@
 //! # }
 //! ```
 //!
+//! This example runs on one host. On several hosts, use one DNS name as the seed, with
+//! `bootstrap_expect(1)`. See [`Builder::seeds`].
+//!
 //! # Beyond membership
 //! - **Key-value store.** [`store`] replicates each member's keys, shared maps and broadcast
 //!   messages to all members.

@@ -17,9 +17,11 @@ async fn main() -> Result {
     let mut cluster = shards::start_cluster(3).await;
     let nodes: Vec<Node> = cluster.nodes().cloned().collect();
 
+    // Virtual time does not move the wall clock, so all these requests fall into one window.
+    let now = std::time::SystemTime::now();
     let mut passed = 0;
     for request in 0..200 {
-        passed += u32::from(rate_limit::allow(&nodes[request % 3], "10.0.0.7")?);
+        passed += u32::from(rate_limit::allow(&nodes[request % 3], "10.0.0.7", now)?);
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     println!("{passed} of 200 requests passed, at three members that share one limit");

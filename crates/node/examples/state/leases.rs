@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::shards::{SHARDS, belongs_to};
+use crate::shards::{SHARDS, holds_shards, key};
 
 /// How long a voter is bound.
 const LEASE: Duration = Duration::from_secs(5);
@@ -88,8 +88,7 @@ fn vote(node: &Node) {
 /// Asks for the shards that belong here. Returns those that a majority grants.
 async fn ask(node: &Node, voters: &'static [&'static str]) -> Option<Vec<usize>> {
     let process = node.own()?.life().instance.as_u64();
-    let members = node.members();
-    let shards = (0..SHARDS).filter(|shard| belongs_to(node.name(), *shard, &members)).collect();
+    let shards = (0..SHARDS).filter(|shard| node.owns(key(*shard), holds_shards)).collect();
     let request = serde_json::to_vec(&Request { process, shards }).ok()?;
     let mut calls = JoinSet::new();
     for voter in voters {

@@ -3,15 +3,26 @@
 //! Keys are not locks: while views differ, as during and after a partition, two members serve the
 //! same shard. That suits a cache. `leases.rs` has shards that never have two owners.
 
+use std::time::Duration;
+
+use headcount::ownership::Ownership;
 use headcount::store::Batch;
 use headcount::testing::Cluster;
-use headcount::{Builder, Members, Name, Node};
-use xxhash_rust::xxh3::xxh3_64;
+use headcount::{Builder, Member, Name, Node};
 
 pub(crate) const SHARDS: usize = 16;
 
 /// Only members with this tag hold shards, because agents and other services are members too.
 const TAG: &str = "shards";
+
+/// How long a holder that hears no peer waits before it takes all shards.
+const ALONE: Duration = Duration::from_secs(2);
+
+/// Reads only the tag, which is the same on all nodes. `is_serving` also depends on this node's own
+/// links, so nodes would disagree about the holders.
+pub(crate) fn holds_shards(member: &Member) -> bool {
+    member.tags().contains_key(TAG)
+}
 
 pub(crate) fn holding_shards(builder: Builder) -> Builder {
     builder.tag(TAG, "yes")
@@ -27,34 +38,22 @@ pub(crate) async fn start_cluster(size: usize) -> Cluster {
     cluster
 }
 
-fn key(shard: usize) -> String {
+pub(crate) fn key(shard: usize) -> String {
     format!("shard/{shard}")
 }
 
 /// Takes the shards that belong here, and gives up those that moved, until the node stops.
 pub(crate) async fn serve(node: Node) {
-    let mut events = node.events();
-    loop {
-        rebalance(&node);
-        if events.next().await.is_none() {
-            return;
-        }
+    let mut changes = node.watch_ownership(holds_shards).go_on_alone_after(ALONE);
+    while let Some(ownership) = changes.next().await {
+        rebalance(&node, &ownership);
     }
 }
 
-/// Rendezvous hashing: of all serving members with the tag, the one with the largest hash gets the
-/// shard. Only the shards of a member that died move.
-pub(crate) fn belongs_to(name: &str, shard: usize, members: &Members) -> bool {
-    let holders = members.serving().filter(|member| member.tags().contains_key(TAG));
-    let names = holders.map(|member| member.name().as_str());
-    names.max_by_key(|name| xxh3_64(format!("{name}/{shard}").as_bytes())) == Some(name)
-}
-
-fn rebalance(node: &Node) {
-    let members = node.members();
+fn rebalance(node: &Node, ownership: &Ownership) {
     let mut batch = Batch::default();
     for shard in 0..SHARDS {
-        match belongs_to(node.name(), shard, &members) {
+        match ownership.owns(key(shard)) {
             true => batch.set(key(shard), "serving"),
             false => batch.delete(key(shard)),
         };
@@ -74,7 +73,42 @@ pub(crate) fn holders(node: &Node) -> Vec<Option<Name>> {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::sleep;
+
     use super::*;
+
+    /// How many shards each member announces, and how many different shards these are.
+    fn announced(cluster: &Cluster) -> (Vec<usize>, usize) {
+        let has = |node: &Node, shard: usize| node.store().get(node.name(), &key(shard)).is_some();
+        let count = |node: &Node| (0..SHARDS).filter(|shard| has(node, *shard)).count();
+        let covered = (0..SHARDS).filter(|shard| cluster.nodes().any(|node| has(node, *shard)));
+        (cluster.nodes().map(count).collect(), covered.count())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cut_link_moves_no_shard() {
+        let cluster = start_cluster(3).await;
+        cluster.nodes().for_each(|node| drop(tokio::spawn(serve(node.clone()))));
+        sleep(Duration::from_secs(10)).await;
+        let (before, covered) = announced(&cluster);
+        assert_eq!((before.iter().sum(), covered), (SHARDS, SHARDS));
+        cluster.cut(["n0"], ["n1"]);
+        sleep(Duration::from_secs(60)).await;
+        assert!(cluster.node("n0").member("n1").is_some_and(|member| member.is_unreachable()));
+        assert_eq!(announced(&cluster), (before, SHARDS));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_holder_takes_all_shards_when_it_is_alone() {
+        let mut cluster = start_cluster(2).await;
+        cluster.add("agent", |builder| builder).await;
+        cluster.nodes().for_each(|node| drop(tokio::spawn(serve(node.clone()))));
+        sleep(Duration::from_secs(10)).await;
+        cluster.cut(["agent"], ["n0", "n1"]);
+        cluster.cut(["n0"], ["n1"]);
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(announced(&cluster), (vec![0, SHARDS, SHARDS], SHARDS));
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_the_shards_of_a_dead_member_move() {

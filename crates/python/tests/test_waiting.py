@@ -4,7 +4,7 @@ import asyncio
 import gc
 import os
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import aclosing, suppress
 
 import pytest
 import uvloop
@@ -58,6 +58,17 @@ async def test_closing_a_node_ends_all_that_wait(start):
     await readers
     with pytest.raises(headcount.NotRunningError):
         await waiter
+
+
+async def test_aclosing_ends_a_stream_also_for_a_waiting_reader(start):
+    node = await start("a")
+    async with aclosing(node.store.subscribe("topic")) as messages:
+        reader = asyncio.ensure_future(anext(messages, "ended"))
+        await asyncio.sleep(0)
+    assert await reader == "ended"
+    await messages.aclose()
+    node.store.publish("topic", "late")
+    assert [message async for message in messages] == []
 
 
 async def test_a_cancelled_close_still_says_goodbye(start):

@@ -135,3 +135,7 @@ class Stream(Generic[T]):
     def close(self) -> None:
         """End the stream, also for readers that wait in other tasks or threads."""
         self._source.close()
+
+    async def aclose(self) -> None:
+        """End the stream like `close`, for `contextlib.aclosing` and other code that expects an async generator."""
+        self.close()

@@ -8,13 +8,16 @@
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), headcount::NodeError> {
+//! # async fn main() -> Result<(), tower::BoxError> {
 //! # use std::convert::Infallible;
 //! # use std::net::SocketAddr;
+//! use std::time::Duration;
+//!
 //! use headcount::Node;
 //! use headcount_tower::{LoadMetric, ServingMembers, address_in_tag};
-//! use tower::ServiceExt;
+//! use tokio::time::timeout;
 //! use tower::balance::p2c::Balance;
+//! use tower::{Service, ServiceExt};
 //!
 //! let node = Node::builder("orders").name("orders-7").bind("127.0.0.1:0").tag("http", ":8080");
 //! let node = node.start().await?;
@@ -24,12 +27,17 @@
 //! let members = ServingMembers::builder(&node).endpoint(address_in_tag("http"));
 //! let services = members.weighed(LoadMetric::default(), |replica| client(*replica.endpoint()));
 //! let mut balancer = Balance::new(services);
-//! let answer = balancer.ready().await.expect("a member serves").call(()).await;
-//! # use tower::Service;
-//! # assert_eq!(answer.expect("it answers"), SocketAddr::from(([127, 0, 0, 1], 8080)));
+//!
+//! // `ready` waits for as long as no member serves, so the timeout must include it.
+//! let answered = async { balancer.ready().await?.call(()).await };
+//! let answer = timeout(Duration::from_secs(5), answered).await??;
+//! # assert_eq!(answer, SocketAddr::from(([127, 0, 0, 1], 8080)));
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! **Give each request a timeout, as above.** While no member serves, a balancer is not ready, and
+//! returns no error. tower's `Timeout` layer does not help, because it starts only at `call`.
 //!
 //! # Which members are used
 //! - A serving member that matches is inserted. A member that fails, leaves, drains or stops

@@ -12,8 +12,16 @@ impl<E: Clone + PartialEq + Unpin> ServingMembers<E> {
     /// channel is dropped. Replicas for which `make` returns no [`Endpoint`] are left out.
     ///
     /// ```no_run
-    /// # async fn example(node: &headcount::Node) {
+    /// # struct OrdersClient;
+    /// # impl OrdersClient {
+    /// #     fn new(_: tonic::transport::Channel) -> OrdersClient { OrdersClient }
+    /// #     async fn get(&mut self, _: ()) -> Result<(), tonic::Status> { Ok(()) }
+    /// # }
+    /// # async fn example(node: &headcount::Node, request: ()) -> Result<(), tower::BoxError> {
+    /// use std::time::Duration;
+    ///
     /// use headcount_tower::{ServingMembers, address_in_tag};
+    /// use tokio::time::timeout;
     /// use tonic::transport::{Channel, Endpoint};
     ///
     /// let (channel, changes) = Channel::balance_channel(64);
@@ -21,9 +29,15 @@ impl<E: Clone + PartialEq + Unpin> ServingMembers<E> {
     /// tokio::spawn(members.feed(changes, |replica| {
     ///     Endpoint::from_shared(format!("http://{}", replica.endpoint())).ok()
     /// }));
-    /// # drop(channel);
+    ///
+    /// let mut client = OrdersClient::new(channel);
+    /// let response = timeout(Duration::from_secs(5), client.get(request)).await??;
+    /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// **Give each call a timeout, as above.** A call waits for as long as no member serves.
+    /// [`Endpoint::timeout`] and [`tonic::Request::set_timeout`] apply only once a member is chosen.
     ///
     /// tonic's balancer chooses at random. To choose by load, give each member its own channel with
     /// `members.weighed(metric, |replica| endpoint_of(replica).connect_lazy())`, and use tower's

@@ -1,5 +1,7 @@
 //! The example `balanced_service` with `--short`: its replicas are killed, drained and paused.
 
+mod guide;
+
 use std::process::Command;
 
 use headcount_tests::example;

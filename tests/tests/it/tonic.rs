@@ -1,5 +1,7 @@
 //! tonic's balanced channel over the serving members.
 
+mod guide;
+
 use std::convert::Infallible;
 use std::future::Future;
 use std::time::Duration;

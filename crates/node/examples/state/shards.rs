@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use headcount::ownership::Ownership;
-use headcount::store::Batch;
+use headcount::store::{Batch, Error};
 use headcount::testing::Cluster;
 use headcount::{Builder, Member, Name, Node};
 
@@ -59,8 +59,10 @@ fn rebalance(node: &Node, ownership: &Ownership) {
         };
     }
     // All moves of this member become visible at once.
-    if let Err(error) = node.store().write(batch) {
-        eprintln!("the shards of this member are not announced: {error}");
+    match node.store().write(batch) {
+        // The last change comes when the node stops, and its keys end with it.
+        Ok(_) | Err(Error::Stopped) => {}
+        Err(error) => eprintln!("the shards of this member are not announced: {error}"),
     }
 }
 

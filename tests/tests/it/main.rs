@@ -22,6 +22,7 @@ mod detection;
 mod diagnosis;
 #[cfg(feature = "system-tests")]
 mod distance;
+mod embedding_guide;
 #[cfg(feature = "system-tests")]
 mod encryption;
 #[cfg(feature = "system-tests")]

@@ -62,6 +62,7 @@ mod seed_recipe;
 mod situations;
 #[cfg(feature = "system-tests")]
 mod slow_resolver;
+mod snippets;
 #[cfg(feature = "release-tests")]
 mod soak;
 mod testing_guide;

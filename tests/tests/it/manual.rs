@@ -9,6 +9,8 @@ use headcount::Node;
 use headcount::keys::Ticket;
 use headcount_tests::{program, skip};
 
+use crate::snippets::MARKER;
+
 const FIRST_PAGES: [&str; 2] =
     [include_str!("../../../README.md"), include_str!("../../../docs/run.md")];
 
@@ -111,11 +113,11 @@ async fn the_example_service_accepts_the_ticket_that_the_guide_links_to()
     Ok(())
 }
 
-fn project() -> PathBuf {
+pub(crate) fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-fn pages(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn pages(folder: &Path) -> Vec<PathBuf> {
     let paths =
         fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let ours = paths
@@ -175,6 +177,7 @@ fn every_path_that_a_page_names_exists() {
 }
 
 /// A crate compiles the recipes of its README, and this package compiles those of all other pages.
+/// An excerpt is compiled in its source.
 #[test]
 fn every_rust_recipe_is_compiled_with_unused_results_denied() {
     let mut checked = 0;
@@ -183,7 +186,9 @@ fn every_rust_recipe_is_compiled_with_unused_results_denied() {
         let is_rust = |line: &&str| {
             ["```rust", "```ignore"].iter().any(|fence| line.trim().starts_with(fence))
         };
-        let fences = Vec::from_iter(text.lines().filter(is_rust));
+        let after_lines = std::iter::once("").chain(text.lines()).zip(text.lines());
+        let own = after_lines.filter(|(previous, _)| !previous.trim().starts_with(MARKER));
+        let fences = Vec::from_iter(own.map(|(_, line)| line).filter(is_rust));
         if fences.is_empty() {
             continue;
         }
@@ -194,7 +199,6 @@ fn every_rust_recipe_is_compiled_with_unused_results_denied() {
             "{name} has an ignored recipe"
         );
         let (source, path) = match name.as_str() {
-            "docs/testing.md" => (project().join("tests/tests/it/testing_guide.rs"), &*name),
             _ if name.starts_with("crates/") => (page.with_file_name("src/lib.rs"), "README.md"),
             _ => (project().join("tests/src/lib.rs"), &*name),
         };
@@ -203,5 +207,5 @@ fn every_rust_recipe_is_compiled_with_unused_results_denied() {
         assert!(source.contains("deny(unused_must_use)"), "{name} may ignore results");
         checked += 1;
     }
-    assert!(checked >= 13, "only {checked} pages have recipes");
+    assert!(checked >= 8, "only {checked} pages have recipes");
 }

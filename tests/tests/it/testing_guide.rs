@@ -40,14 +40,3 @@ async fn at_most_one_side_of_a_partition_acts() {
     cluster.until(|| !acts("a")).await;
     assert!(acts("b") && acts("c"));
 }
-
-/// People copy the examples from the guide, so they must be the ones that run here.
-#[test]
-fn the_guide_shows_these_tests() {
-    let (guide, here) =
-        (include_str!("../../../docs/testing.md"), include_str!("testing_guide.rs"));
-    let examples = guide.split("```rust\n").skip(1);
-    let mut lines = examples.filter_map(|rest| rest.split("```").next()).flat_map(str::lines);
-    let missing = lines.find(|line| !here.lines().any(|known| known == *line));
-    assert_eq!(missing, None, "not in this file");
-}

@@ -6,10 +6,16 @@ Type `KEY VALUE` to write, `KEY` to read, or an empty line to count the keys of 
 zones, and is copied again when members come or go. The latest write wins, by the writers' clocks. While keys are being
 copied, a read can miss a value or return an older one. A copy that fails is not repeated: a real cache also needs the
 periodic repair of crates/node/examples/cache.rs.
+
+On several hosts, set HEADCOUNT_TICKET to a ticket whose seed is one DNS name that lists all instances, also those that
+are not ready. An instance that finds only itself there starts a cluster, and takes every key.
 """
 
 import contextlib
 import json
+import logging
+import os
+import signal
 import sys
 import threading
 import time
@@ -17,6 +23,7 @@ import time
 import headcount
 
 COPIES = 2
+DRAIN_TIMEOUT_S = 10
 TAGS = {"role": "cache"}  # Agents and other services are members too, but must get no keys.
 
 
@@ -61,25 +68,57 @@ class Cache:
                 del self.values[key]
 
     def follow_assignment(self) -> None:
-        with contextlib.suppress(headcount.NotRunningError):
-            for change in self.node.watch_assignment(**TAGS):
-                self.hand_over(change)
-                print(f"{len(change.new)} serving, {len(self.values)} keys here")
+        while True:
+            try:
+                for change in self.node.watch_assignment(**TAGS):
+                    self.hand_over(change)
+                    print(f"{len(change.new)} serving, {len(self.values)} keys here")
+                return
+            except headcount.NotRunningError:
+                return
+            except Exception:
+                # A new stream starts from an empty assignment, so every key is copied again.
+                logging.exception("the hand-over failed, and starts again")
+                time.sleep(1)
+
+    def drain(self) -> None:
+        """Leave the assignment, and wait until `follow_assignment` has handed the keys to the remaining members."""
+        self.node.set_serving("draining")
+        deadline = time.monotonic() + DRAIN_TIMEOUT_S
+        while self.values and self.node.assignment(**TAGS) and time.monotonic() < deadline:
+            time.sleep(0.05)
+
+
+def answer_commands(cache: Cache) -> None:
+    for line in sys.stdin:
+        match line.split(maxsplit=1):
+            case [key, value]:
+                print(f"{key} is on {cache.set(key, value.strip())}")
+            case [key]:
+                print(f"{key} = {cache.get(key)}")
+            case _:
+                print(f"keys per member: {cache.counts()}")
 
 
 def main(zone: str, seed: str = "127.0.0.1:7946") -> None:
-    with headcount.blocking.Node(cluster="cache", zone=zone, tags=TAGS, seeds=[seed], serving="starting") as node:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop as on Ctrl-C, or a deploy looks like a crash.
+    ticket = os.environ.get("HEADCOUNT_TICKET") or None
+    with headcount.blocking.Node(
+        ticket=ticket,
+        cluster=None if ticket else "cache",
+        seeds=[] if ticket else [seed],
+        bootstrap_expect=1,
+        zone=zone,
+        tags=TAGS,
+        serving="starting",  # Peers send keys as soon as this node serves, so the handlers must exist first.
+    ) as node:
         cache = Cache(node)
         node.set_serving("serving")
         threading.Thread(target=cache.follow_assignment).start()
-        for line in sys.stdin:
-            match line.split(maxsplit=1):
-                case [key, value]:
-                    print(f"{key} is on {cache.set(key, value.strip())}")
-                case [key]:
-                    print(f"{key} = {cache.get(key)}")
-                case _:
-                    print(f"keys per member: {cache.counts()}")
+        try:
+            answer_commands(cache)
+        finally:
+            cache.drain()
 
 
 if __name__ == "__main__":

@@ -17,7 +17,8 @@ import httpx
 EXAMPLES = Path(__file__).parent.parent / "examples"
 # `check` runs a copy of the tests outside the checkout.
 RELEASED = Path(os.environ.get("HEADCOUNT_RELEASED") or Path(__file__).parents[3] / "tests/released/python")
-GUIDE = RELEASED.resolve().parents[2] / "docs/python.md"
+REPOSITORY = RELEASED.resolve().parents[2]
+GUIDE = REPOSITORY / "docs/python.md"
 
 # Below the ports that the kernel hands out.
 _ports = (21000 + number % 1000 for number in itertools.count(os.getpid() * 50))
@@ -55,12 +56,12 @@ async def first(stream, kind):
 
 
 class Process(subprocess.Popen):
-    """Python in a process group of its own."""
+    """Python in a process group of its own. `launcher` is a command that runs it, such as `nsenter`."""
 
-    def __init__(self, *arguments, **variables):
+    def __init__(self, *arguments, launcher=(), **variables):
         self._log = tempfile.TemporaryFile("a+")  # noqa: SIM115
         super().__init__(
-            [sys.executable, "-u", *map(str, arguments)],
+            [*launcher, sys.executable, "-u", *map(str, arguments)],
             env=os.environ | {"HEADCOUNT_TICKET": ""} | variables,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

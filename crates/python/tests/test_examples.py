@@ -6,16 +6,7 @@ import signal
 import socket
 
 import headcount
-from support import EXAMPLES, GUIDE, free_address, http, until_blocking
-
-
-def test_the_first_program_of_the_guide(python):
-    program = GUIDE.read_text().split("```python\n")[1].partition("```")[0]
-    assert program.count("127.0.0.1:7946") == 1
-    seed = free_address()
-    with headcount.blocking.Node(cluster="demo", name="first", bind=seed):
-        terminal = python("-c", program.replace("127.0.0.1:7946", seed))
-        terminal.expect("first")
+from support import EXAMPLES, free_address, http, until_blocking
 
 
 def test_three_terminals(python):
@@ -53,6 +44,34 @@ def test_the_sharded_cache_survives_the_loss_of_one_zone_after_another(python):
         for key in keys:
             client.say(key)
             assert f"value of {key}" in client.expect(f"{key} =")
+
+
+def test_the_sharded_cache_hands_its_keys_over_and_leaves_on_sigterm(python):
+    ticket = headcount.new_ticket(cluster="cache", seeds=[free_address()])
+    cache = python(EXAMPLES / "sharded_cache.py", "a", HEADCOUNT_TICKET=ticket)
+    cache.expect("1 serving")
+    cache.say("key value")
+    name = cache.expect("key is on").split("'")[1]
+    copies = []
+    with headcount.blocking.Node(ticket=ticket, tags={"role": "cache"}, serving="starting") as peer:
+        peer.serve("set", lambda call: copies.append(call.body))
+        peer.set_serving("serving")
+        cache.expect("2 serving")
+        copies.clear()
+        cache.terminate()
+        assert cache.wait() == 0
+        assert len(copies) == 1
+        until_blocking(lambda: peer.members[name].status == "left")
+
+
+def test_one_job_leaves_on_sigterm(python, tmp_path):
+    seed = free_address()
+    with headcount.blocking.Node(cluster="jobs", bind=seed, voters=["a", "b", "c"]) as peer:
+        job = python(EXAMPLES / "one_job.py", "a", tmp_path, seed)
+        peer.wait_for(2)
+        job.terminate()
+        assert job.wait() == 0
+        until_blocking(lambda: peer.members["a"].status == "left")
 
 
 def test_one_job(python, tmp_path):

@@ -5,18 +5,14 @@ import threading
 
 import headcount
 from headcount.testing import Cluster
+from snippets import in_guide
 
-
-def is_mine_or_stop(node: headcount.Node, key: str) -> bool:
-    return node.owns(key, role="cache")
-
-
-def is_mine_going_on_alone(node: headcount.Node, key: str) -> bool:
-    return node.owns(key, role="cache") or node.doubt == "alone"
+RECIPES = {"headcount": headcount}
+exec(in_guide("When all other hosts die").code, RECIPES)
 
 
 def answers(node):
-    recipes = is_mine_or_stop, is_mine_going_on_alone
+    recipes = RECIPES["is_mine_or_stop"], RECIPES["is_mine_going_on_alone"]
     return node.doubt, *(sum(recipe(node, str(key)) for key in range(100)) for recipe in recipes)
 
 
@@ -35,6 +31,16 @@ async def test_a_lone_survivor_takes_all_keys_or_none_until_its_peers_return() -
         assert answers(node) == ("alone", 0, 100)
         cluster.heal()
         await cluster.until(lambda: answers(node) == (None, share, share))
+
+
+async def test_only_a_serving_node_with_the_role_goes_on_alone() -> None:
+    async with Cluster(2, tags={"role": "cache"}) as cluster:
+        nodes = [cluster.add("web", tags={"role": "web"}), cluster.add("draining", serving="draining")]
+        await cluster.agreement()
+        for node in nodes:
+            cluster.cut([node.name])
+        await cluster.until(lambda: all(node.doubt == "alone" for node in nodes))
+        assert [answers(node) for node in nodes] == [("alone", 0, 0)] * 2
 
 
 async def test_a_node_that_has_not_joined_owns_no_key_and_warns_once_of_early_defaults(caplog):

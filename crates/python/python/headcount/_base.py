@@ -69,7 +69,8 @@ class BaseNode:
             cluster: The cluster's name, if there is no ticket.
             name: Unique in the cluster. Default: the host's name and the process id.
             seeds: Members to join through, as `host[:port]`, besides those of the ticket. They are tried forever.
-                A list, or one string with commas.
+                A list, or one string with commas. For several hosts, use one DNS name that lists all instances, also
+                those that are not ready, with `bootstrap_expect=1`.
             bind: The `ip:port` for UDP and TCP, or `ip:first-last` for any free port of a range. Default: the port of
                 a seed on this host if it is free, else any. The default is on loopback without a key, or if all
                 seeds are.
@@ -95,8 +96,9 @@ class BaseNode:
             expected_size: The number of members whose majority counts for `quorum`, in place of voters.
             bootstrap_expect: In a new cluster, the node is ready only when it sees this many members. A restart
                 skips the wait if `state_file` lists a peer that had not left, but waits again after a graceful
-                stop of all members.
-            state_file: Remembers peers across restarts. Under another `name`, the node makes a first start.
+                stop of all members. With 1, a node whose seeds all lead to itself starts a cluster.
+            state_file: Remembers peers across restarts. Under another `name`, the node makes a first start. Worker
+                processes cannot share the file.
             event_buffer: The number of events that a reader may lag behind before it gets a `Gap`.
             store_bytes: The room for each member's keys: up to 16 MiB, default 1 MiB. The same on all.
         """

@@ -32,6 +32,9 @@ class Node(BaseNode):
 
     The protocol runs on a thread of its own, without the GIL. Any event loop and any thread may use a node. Every
     coroutine can be cancelled, so `asyncio.timeout` limits it.
+
+    An unhandled SIGTERM looks like a crash to the other members. In a service, let it cancel the main task:
+    `asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)`.
     """
 
     @property
@@ -191,7 +194,12 @@ class Node(BaseNode):
         """Wait until this node leads a group, and give up the leadership after the block. Needs `voters=`.
 
             async with node.lead("billing") as seat:
-                await charge(fencing_token=seat.token())
+                while True:
+                    await charge_unpaid_invoices(fencing_token=seat.token())
+                    await asyncio.sleep(60)
+
+        Leadership does not mean "once": when the block ends, the next candidate runs its own block. Record finished
+        work outside the process, and skip it.
 
         Args:
             group: At most one block runs for each group in the cluster.

@@ -47,6 +47,9 @@ class Node(BaseNode):
 
     Any thread may use a node. Waiting releases the GIL, Ctrl-C interrupts it, and a `timeout` in seconds ends it with
     `TimeoutError`. A node that is never closed leaves gracefully when the interpreter exits.
+
+    An unhandled SIGTERM looks like a crash to the other members. Unless your server handles that signal, call
+    `signal.signal(signal.SIGTERM, lambda *_: sys.exit())`.
     """
 
     @property
@@ -181,7 +184,10 @@ class Node(BaseNode):
 
             with node.lead("billing") as seat:
                 while not seat.must_stop(timeout=1):
-                    charge(fencing_token=seat.token())
+                    charge_unpaid_invoices(fencing_token=seat.token())
+
+        Leadership does not mean "once": when the block ends, the next candidate runs its own block. Record finished
+        work outside the process, and skip it.
 
         Args:
             group: Each group has at most one leader in the cluster.

@@ -4,8 +4,10 @@
         match event:
             case events.Snapshot(members):  # the first event, and each Gap
                 ...
-            case events.Failed(member) | events.Left(member):
+            case events.Failed(member) | events.Left(member) | events.Restarted(member):  # its process has ended
                 ...
+            case events.Event(kind="doubt_changed"):  # a doubt has begun or ended
+                print(node.doubt)
             case events.Event(kind="cut_off"):
                 print(event, event.details["lost"])
 

@@ -1,6 +1,6 @@
 """A node in each worker of a FastAPI application.
 
-app = FastAPI(lifespan=lifespan(headcount.Node(ticket=ticket, tags={"url": url})))
+app = FastAPI(lifespan=lifespan(headcount.Node(ticket=ticket, bootstrap_expect=1, tags={"url": url})))
 app.include_router(router)  # GET /ready
 
 @app.get("/peers")

@@ -141,7 +141,7 @@ impl Elections {
         Elections { node: node.clone(), role: Role::Client(Arc::new(client)) }
     }
 
-    /// A group in which this node can compete: see [`Group::campaign`].
+    /// A group in which this node can compete: see [`Group::try_campaign`].
     pub fn group(&self, name: impl Into<String>) -> Group<Elections> {
         Group::new(&self.node, name, Arc::new(self.clone()))
     }

@@ -9,7 +9,7 @@
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 
-/// Compiles and runs the example of the README.
+/// Compiles the excerpt of the example `billing` in the README.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

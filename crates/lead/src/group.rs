@@ -13,6 +13,9 @@ use crate::contest::Contest;
 use crate::seat::{POLL_INTERVAL, Seat, campaign_reporting};
 
 /// A group of members, one of which leads.
+///
+/// Leadership means "one at a time", not "once": the next leader does not know what the last one
+/// has done. Record finished work in the protected resource.
 pub struct Group<A> {
     name: String,
     node: Node,
@@ -59,6 +62,8 @@ impl<A: Arbiter> Group<A> {
     /// Waits until this member leads. Errors are retried forever, and appear in [`Node::problems`]
     /// after five seconds. Cancel safe, but a lease that was just granted stays taken until it
     /// expires.
+    ///
+    /// This keeps waiting after the node has stopped, so use [`Group::try_campaign`] in a loop.
     pub async fn campaign(&self) -> Seat {
         let arbiter = Arc::clone(&self.arbiter);
         let reporter = Some(self.node.problem_reporter());

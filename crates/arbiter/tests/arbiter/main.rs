@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
+mod billing;
 mod catching_up;
 mod cluster;
 mod elections;

@@ -8,6 +8,8 @@ mod addresses;
 mod agents;
 mod balancing;
 #[cfg(feature = "system-tests")]
+mod billing;
+#[cfg(feature = "system-tests")]
 mod churn;
 #[cfg(feature = "system-tests")]
 mod cut_links;

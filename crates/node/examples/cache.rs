@@ -5,9 +5,18 @@
 //! cargo run -p headcount --example cache -- NAME ZONE 127.0.0.1:PORT   # one of them on port 7946
 //! ```
 //!
-//! Type `KEY VALUE` to write, `KEY` to read, and Ctrl-D to shut down. The latest write wins, by the
-//! writers' clocks. In a rolling restart, stop the next member only when the restarted one has
-//! printed that it has its keys.
+//! Type `KEY VALUE` to write, and `KEY` to read. Ctrl-D, Ctrl-C and SIGTERM shut the member down.
+//! The latest write wins, by the writers' clocks. In a rolling restart, stop the next member only
+//! when the restarted one has printed that it has its keys.
+//!
+//! On several hosts, give each member the same `HEADCOUNT_TICKET`, with one DNS name as the seed:
+//!
+//! ```sh
+//! export HEADCOUNT_TICKET=$(headcount ticket --new --cluster cache --seed cache.internal:7946)
+//! ```
+//!
+//! The name must list all instances, also those that are not ready. An instance that finds only
+//! itself starts a cluster.
 //!
 //! These rules keep each key on its replicas:
 //!
@@ -31,10 +40,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{env, io, thread};
 
 use headcount::ownership::Assignment;
 use headcount::{Builder, Member, Name, Node, NodeError, Serving};
 use serde::{Deserialize, Serialize};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -285,14 +297,36 @@ impl Cache {
     }
 }
 
+/// Runs the commands of the standard input, until its end.
+async fn run_commands(cache: &Cache) -> io::Result<()> {
+    // A read cannot be cancelled, so on one of tokio's threads it would hold up the exit.
+    let (sender, mut lines) = mpsc::channel(1);
+    thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.blocking_send(line)));
+    while let Some(line) = lines.recv().await.transpose()? {
+        match line.split_once(' ') {
+            Some((key, value)) => println!("acknowledged: {}", cache.put(key, value).await),
+            None => println!("{:?}", cache.get(&line).await),
+        }
+    }
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<String> = env::args().skip(1).collect();
     let [name, zone, bind] = &arguments[..] else {
         return Err("usage: cache NAME ZONE IP:PORT".into());
     };
-    let builder = Node::builder("cache").name(name).zone(zone).bind(bind).seeds(["127.0.0.1:7946"]);
-    let cache = Cache::start(Cache::configure(builder).start().await?).await?;
+    let builder = match env::var("HEADCOUNT_TICKET") {
+        Ok(ticket) => Node::builder("cache").ticket(ticket).bootstrap_expect(1),
+        Err(_) => Node::builder("cache").seeds(["127.0.0.1:7946"]),
+    };
+    let node = Cache::configure(builder).name(name).zone(zone).bind(bind).start().await?;
+    let cache = Cache::start(node).await?;
+    // Until the node has joined, it has no keys to give away, so a signal may simply end it.
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
     let starting = cache.clone();
     tokio::spawn(async move {
         while !starting.has_keys() {
@@ -300,13 +334,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
         println!("{} has its keys", starting.node.name());
     });
-    // Blocking is harmless here, because the node runs on the other threads.
-    for line in std::io::stdin().lines() {
-        let line = line?;
-        match line.split_once(' ') {
-            Some((key, value)) => println!("acknowledged: {}", cache.put(key, value).await),
-            None => println!("{:?}", cache.get(&line).await),
-        }
-    }
-    Ok(cache.shut_down().await?)
+    let result = tokio::select! {
+        result = run_commands(&cache) => result,
+        _ = terminate.recv() => Ok(()),
+        _ = interrupt.recv() => Ok(()),
+    };
+
+    // Also after an error, or the peers would see a crash.
+    cache.shut_down().await?;
+    Ok(result?)
 }

@@ -3,10 +3,18 @@
 //! ```sh
 //! cargo run -p headcount --example service                                      # the first member
 //! cargo run -p headcount --example service -- b 127.0.0.1:7950 127.0.0.1:8081   # NAME GOSSIP HTTP
-//! curl 127.0.0.1:8080/work/order-7   # also /members, /health and /report
+//! curl 127.0.0.1:8080/work/order-7   # also /ready, /members, /health and /report
 //! ```
 //!
-//! On several hosts, give each member the same `HEADCOUNT_TICKET`.
+//! On several hosts, give each member the same `HEADCOUNT_TICKET`, with one DNS name as the seed:
+//!
+//! ```sh
+//! export HEADCOUNT_TICKET=$(headcount ticket --new --cluster service --seed service.internal:7946)
+//! ```
+//!
+//! The name must list all instances, also those that are not ready. An instance that finds only
+//! itself starts a cluster, and takes every key. Point the readiness probe at `/ready`.
+//!
 //! `RUST_LOG=info,headcount::detector=debug` shows the decisions of the failure detector.
 //!
 //! The service tries the replicas of a key in turn, so a cut link or a frozen owner loses no
@@ -62,13 +70,13 @@ fn offer_work(node: &Node) {
     node.serve(SERVICE, |key| async move { key.to_ascii_uppercase().into() });
 }
 
-/// Goes on alone: a node that hears no peer takes every key. A node that is joining or excluded
+/// Goes on alone: a worker that hears no peer takes every key. A node that is joining or excluded
 /// assigns none.
 fn go_on_alone(node: &Node) -> Assignment {
     match node.doubt() {
         None => node.assignment(is_worker),
         Some(Doubt::Alone { .. }) => {
-            node.assignment(|member| member.name().as_str() == node.name())
+            node.assignment(|member| is_worker(member) && member.name().as_str() == node.name())
         }
         Some(_) => Assignment::default(),
     }
@@ -96,6 +104,16 @@ async fn work(
     Err((StatusCode::SERVICE_UNAVAILABLE, "no replica has answered; try again\n"))
 }
 
+/// For load balancers and rolling deploys. `/health` describes the cluster, and always answers 200.
+async fn ready(State(node): State<Node>) -> (StatusCode, &'static str) {
+    let serving = node.member(node.name()).map(|member| member.serving());
+    if node.is_ready() && serving == Some(Serving::Serving) {
+        (StatusCode::OK, "ready\n")
+    } else {
+        (StatusCode::SERVICE_UNAVAILABLE, "the node has not joined, or is stopping; see /health\n")
+    }
+}
+
 async fn members(State(node): State<Node>) -> Json<Members> {
     Json(node.members())
 }
@@ -117,7 +135,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let mut builder = match env::var("HEADCOUNT_TICKET") {
         // The name is that of the host, and the port is 7946.
-        Ok(ticket) => Node::builder(ticket.parse::<Ticket>()?.cluster).ticket(ticket),
+        Ok(ticket) => {
+            Node::builder(ticket.parse::<Ticket>()?.cluster).ticket(ticket).bootstrap_expect(1)
+        }
         Err(_) => Node::builder("service").name("a").bind(FIRST_MEMBER).seeds([FIRST_MEMBER]),
     };
     let mut http = "127.0.0.1:8080".to_owned();
@@ -136,6 +156,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let routes = Router::new()
         .route("/work/{key}", get(work))
+        .route("/ready", get(ready))
         .route("/members", get(members))
         .route("/health", get(health))
         .route("/report", get(report))
@@ -145,7 +166,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let server =
         axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
     let server = tokio::spawn(server.into_future());
-    // Until the node has joined, /work answers 503, and /health says why.
+    // Until the node has joined, /work and /ready answer 503, and /health says why.
     let joining = async {
         node.ready().await?;
         node.set_serving(Serving::Serving).await
@@ -190,6 +211,50 @@ mod tests {
         cluster.add("agent", |builder| builder).await;
         cluster.agreement().await;
         assert_eq!(go_on_alone(cluster.node("n0")).members().len(), 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_without_the_tag_takes_no_key_when_it_is_alone() {
+        let mut cluster = workers().await;
+        let gateway = cluster.add("gateway", |builder| builder).await;
+        cluster.agreement().await;
+        cluster.cut(["gateway"], ["n0", "n1", "n2", "n3", "n4"]);
+        cluster.until(|| matches!(gateway.doubt(), Some(Doubt::Alone { .. }))).await;
+        assert_eq!(go_on_alone(&gateway).members().len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_ready_only_between_its_join_and_its_drain() {
+        let mut cluster = workers().await;
+        cluster.cut(["n0"], ["n1", "n2", "n3", "n4"]);
+        cluster.kill("n0").await;
+        let node = cluster.add("n0", |builder| builder.tag("role", "worker")).await;
+        let status_after_a_minute = async || {
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            ready(State(node.clone())).await.0
+        };
+        assert_eq!(status_after_a_minute().await, StatusCode::SERVICE_UNAVAILABLE);
+        cluster.heal();
+        assert_eq!(status_after_a_minute().await, StatusCode::OK);
+        node.set_serving(Serving::Draining).await.unwrap();
+        assert_eq!(status_after_a_minute().await, StatusCode::SERVICE_UNAVAILABLE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_that_panics_goes_to_the_next_replica_and_the_owner_serves_on() {
+        let cluster = workers().await;
+        cluster.nodes().for_each(offer_work);
+        let n0 = cluster.node("n0");
+        let assignment = n0.assignment(is_worker);
+        let replicas = assignment.replicas("key", REPLICAS);
+        let owner = cluster.node(replicas[0].name().as_str());
+        let answer = async || work(State(n0.clone()), Path("key".to_owned())).await.unwrap();
+
+        owner.serve(SERVICE, |_| async { panic!("the work fails") });
+        assert_eq!(answer().await, format!("KEY by {}\n", replicas[1].name()));
+        offer_work(owner);
+        assert_eq!(answer().await, format!("KEY by {}\n", owner.name()));
+        assert_eq!(health(State(n0.clone())).await.level, "HEALTHY");
     }
 
     #[tokio::test(start_paused = true)]

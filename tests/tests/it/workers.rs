@@ -18,7 +18,7 @@ impl Worker {
     fn start(program: &Path, folder: &Path, name: &str, address: &str) -> Worker {
         let [output, log] = ["out", "log"].map(|kind| folder.join(name).with_extension(kind));
         let mut command = Command::new(program);
-        command.args([name, address]);
+        command.args([name, address]).env_remove("HEADCOUNT_TICKET");
         command.stdout(File::create(&output).expect("a file"));
         command.stderr(File::create(&log).expect("a file"));
         Worker { process: Running(command.spawn().expect("it starts")), output, log }

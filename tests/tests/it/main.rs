@@ -40,6 +40,8 @@ mod half_upgraded;
 mod imports;
 #[cfg(feature = "system-tests")]
 mod ipv6;
+#[cfg(all(feature = "system-tests", target_os = "linux"))]
+mod life_cycle;
 mod manual;
 #[cfg(all(feature = "system-tests", target_os = "linux"))]
 mod matrix;

@@ -1,0 +1,258 @@
+//! The hosts that run an example, their DNS name, and what an operator does with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use headcount_tests::{Agent, Host, Namespace, eventually, headcount, program, signal_all};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::instance::{Example, Instance};
+
+const HOSTS: [(&str, &str); 7] = [
+    ("h1", "10.99.0.1"),
+    ("h2", "10.99.0.2"),
+    ("h3", "10.99.0.3"),
+    ("h4", "10.99.0.4"),
+    ("h5", "10.99.0.5"),
+    ("h6", "10.99.0.6"),
+    ("admin", "10.99.0.7"),
+];
+
+/// Each job of the example `workers` takes a step within this time.
+const STEP_TIME: Duration = Duration::from_millis(5_500);
+
+/// The keys that each check writes to the cache, or requests from the service.
+const KEYS_PER_CHECK: usize = 30;
+
+pub(super) struct Site {
+    kind: Example,
+    executable: PathBuf,
+    instances: BTreeMap<&'static str, Instance>,
+    hosts: BTreeMap<&'static str, Host>,
+    /// Has the ticket, and the file that all hosts see as /etc/hosts.
+    folder: TempDir,
+    ticket: String,
+    dns_name: String,
+    in_dns: BTreeSet<&'static str>,
+    /// The keys whose writes the cache has acknowledged.
+    cached: Vec<String>,
+}
+
+fn ip(host: &str) -> &'static str {
+    HOSTS.iter().find(|(name, _)| *name == host).expect("a host").1
+}
+
+fn run(command: &mut Command) {
+    assert!(command.status().expect("it runs").success(), "{command:?}");
+}
+
+impl Site {
+    /// Creates the ticket with the command of the example's recipe.
+    pub(super) fn new(net: &Namespace, kind: Example, executable: PathBuf) -> Site {
+        let recipe = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(kind.recipe());
+        let recipe = fs::read_to_string(recipe).expect("the recipe");
+        let (_, command) = recipe.split_once("HEADCOUNT_TICKET=$(headcount ").expect("a command");
+        let (command, _) = command.split_once(')').expect("its end");
+        let (_, seed) = command.split_once("--seed ").expect("a seed");
+        let (dns_name, _) = seed.split_once(':').expect("a port");
+        let ticket = headcount(&Vec::from_iter(command.split(' '))).stdout.trim().to_owned();
+
+        let folder = tempfile::tempdir().expect("a folder");
+        fs::write(folder.path().join("ticket"), &ticket).expect("a file");
+        fs::write(folder.path().join("hosts"), "").expect("a file");
+        run(Command::new("mount").arg("--bind").arg(folder.path().join("hosts")).arg("/etc/hosts"));
+        net.set_resolv_conf("nameserver 127.0.0.1\n");
+        let hosts = HOSTS.iter().map(|(name, _)| *name).zip(net.hosts(HOSTS)).collect();
+        Site {
+            kind,
+            executable,
+            instances: BTreeMap::new(),
+            hosts,
+            folder,
+            ticket,
+            dns_name: dns_name.to_owned(),
+            in_dns: BTreeSet::new(),
+            cached: Vec::new(),
+        }
+    }
+
+    pub(super) fn running(&self) -> Vec<&'static str> {
+        self.instances.keys().copied().collect()
+    }
+
+    pub(super) fn instance(&mut self, host: &str) -> &mut Instance {
+        self.instances.get_mut(host).expect("it runs")
+    }
+
+    /// Lists new hosts in the DNS, and starts their instances.
+    pub(super) fn add(&mut self, hosts: &[&'static str]) {
+        self.in_dns.extend(hosts);
+        self.publish_dns();
+        self.start(hosts);
+    }
+
+    /// Stops instances for good.
+    pub(super) fn remove(&mut self, hosts: &[&'static str]) {
+        self.stop(hosts);
+        self.in_dns.retain(|host| !hosts.contains(host));
+        self.publish_dns();
+    }
+
+    /// Starts instances together, and waits until they are ready.
+    pub(super) fn start(&mut self, hosts: &[&'static str]) {
+        for host in hosts {
+            let mut command = self.hosts[host].command(&self.executable);
+            // Without RESOLV_MULTI, glibc may return only a name's first address in /etc/hosts.
+            command.env("HEADCOUNT_TICKET", &self.ticket).env("RESOLV_MULTI", "on");
+            self.instances.insert(host, Instance::start(self.kind, command, host, ip(host)));
+        }
+        for host in hosts {
+            self.instance(host).await_ready();
+        }
+    }
+
+    /// Sends SIGTERM to instances together, and waits for their exits.
+    pub(super) fn stop(&mut self, hosts: &[&'static str]) {
+        let processes = Vec::from_iter(hosts.iter().map(|host| self.instances[host].process.id()));
+        assert!(signal_all("TERM", &processes));
+        for host in hosts {
+            self.await_exit(host, 0);
+        }
+        if self.instances.is_empty() {
+            self.cached.clear();
+        }
+    }
+
+    pub(super) fn await_exit(&mut self, host: &str, code: i32) {
+        assert_eq!(self.instance(host).process.wait(), Some(code), "the exit code on {host}");
+        self.instances.remove(host);
+    }
+
+    /// Restarts one instance after the other.
+    pub(super) fn deploy(&mut self) {
+        for host in self.running() {
+            self.stop(&[host]);
+            self.start(&[host]);
+        }
+    }
+
+    pub(super) fn kill(&mut self, host: &str) {
+        self.instance(host).process.kill();
+        self.instances.remove(host);
+    }
+
+    /// Takes a host off the switch, so that it sends not even refusals.
+    pub(super) fn unplug(&self, host: &str) {
+        run(Command::new("ip").args(["link", "set", host, "nomaster"]));
+    }
+
+    /// Removes a dead host from the DNS and from the cluster. Only an agent takes that command.
+    pub(super) fn forget(&mut self, host: &str) {
+        eventually("the dead host is missing", || {
+            self.running().iter().all(|peer| self.health(peer)["present"] == self.instances.len())
+        });
+        self.in_dns.remove(host);
+        self.publish_dns();
+
+        let mut command = self.hosts["admin"].command(program());
+        command.args(["agent", "--http", "off", "--ticket-file"]);
+        command.arg(self.folder.path().join("ticket"));
+        command.arg("--socket").arg(self.folder.path().join("admin.sock"));
+        let mut agent = Agent::spawn("admin", command);
+        eventually("the agent has joined", || agent.get("/v1/health")["joined"] == true);
+        let forgotten = headcount(&["forget", "--yes", host, "--agent", &agent.api()]);
+        assert_eq!(forgotten.code, Some(0), "{}", forgotten.stderr);
+        // The command returns before the peers know, and the agent's leave does not wait for that.
+        eventually("the instances have forgotten the host", || {
+            self.running().iter().all(|peer| self.health(peer)["missing"] == 0)
+        });
+        agent.signal("TERM");
+        assert!(agent.wait().success());
+    }
+
+    /// The example does its job, and all instances are healthy and miss no member.
+    pub(super) fn check(&mut self, step: &str) {
+        self.check_work(step);
+        for host in self.running() {
+            eventually(&format!("{host} is healthy after {step}"), || {
+                let health = self.health(host);
+                let is_complete =
+                    health["present"] == self.instances.len() && health["missing"] == 0;
+                health["level"] == "HEALTHY" && is_complete
+            });
+        }
+    }
+
+    pub(super) fn check_work(&mut self, step: &str) {
+        println!("checking {} after {step}", self.kind.name());
+        match self.kind {
+            Example::Service => self.check_requests(step),
+            Example::Workers => self.check_jobs(step),
+            Example::Cache => self.check_keys(step),
+        }
+    }
+
+    /// No request fails, not even before a failure is detected. Then all instances share the keys
+    /// in the same way.
+    fn check_requests(&self, step: &str) {
+        let answers = |instance: &Instance| {
+            Vec::from_iter((0..KEYS_PER_CHECK).map(|key| {
+                let (status, answer) = instance.get(&format!("/work/key-{key}"));
+                assert_eq!(status, 200, "after {step}: {answer}");
+                answer.strip_prefix(&format!("KEY-{key} by ")).expect(&answer).trim().to_owned()
+            }))
+        };
+        eventually(&format!("the instances share the keys after {step}"), || {
+            let owners = Vec::from_iter(self.instances.values().map(answers));
+            let working = BTreeSet::from_iter(owners[0].iter().map(String::as_str));
+            owners.iter().all(|seen| *seen == owners[0]) && working.into_iter().eq(self.running())
+        });
+    }
+
+    fn check_jobs(&mut self, step: &str) {
+        let mut steps = || Vec::from_iter(self.instances.values_mut().flat_map(Instance::jobs));
+        eventually(&format!("each job runs on one worker after {step}"), || {
+            steps();
+            std::thread::sleep(STEP_TIME);
+            let jobs = steps();
+            jobs.len() == 12 && BTreeSet::from_iter(jobs).len() == 12
+        });
+    }
+
+    /// New writes succeed, and every instance reads all writes so far.
+    fn check_keys(&mut self, step: &str) {
+        // A write needs two replicas.
+        if self.instances.len() >= 2 {
+            let numbers = self.cached.len()..self.cached.len() + KEYS_PER_CHECK;
+            let keys = Vec::from_iter(numbers.map(|number| format!("key-{number}")));
+            let writer = self.instances.values_mut().next().expect("it runs");
+            for key in &keys {
+                eventually(&format!("{key} is written after {step}"), || {
+                    writer.ask(&[format!("{key} {key}")]) == ["acknowledged: true"]
+                });
+            }
+            self.cached.extend(keys);
+        }
+        let values = Vec::from_iter(self.cached.iter().map(|key| format!("Some({key:?})")));
+        for (host, instance) in &mut self.instances {
+            assert_eq!(instance.ask(&self.cached), values, "on {host}, after {step}");
+        }
+    }
+
+    /// Null if the node does not answer.
+    fn health(&self, host: &str) -> Value {
+        let ticket = self.folder.path().join("ticket").display().to_string();
+        let node = format!("{}:7946", ip(host));
+        let shown = headcount(&["health", "--json", "--node", &node, "--ticket-file", &ticket]);
+        serde_json::from_str(&shown.stdout).unwrap_or_default()
+    }
+
+    fn publish_dns(&self) {
+        let records = self.in_dns.iter().map(|host| format!("{} {}\n", ip(host), self.dns_name));
+        fs::write(self.folder.path().join("hosts"), String::from_iter(records)).expect("a file");
+    }
+}

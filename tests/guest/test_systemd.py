@@ -8,7 +8,7 @@ import pytest
 from machines import PROGRAM, ROOT, WORK, Peer, eventually, execute, shell
 from manual import blocks
 
-_, INSTALL_PACKAGE, CREATE_TICKET, START = blocks("docs/run.md", "On several hosts")
+_, INSTALL_PACKAGE, _, CREATE_TICKET, START = blocks("docs/run.md", "On several hosts")
 (INSTALL_TARBALL,) = blocks("docs/run.md", "Without the package")
 PURGE, REMOVE_TARBALL, DELETE_DATA = blocks("docs/run.md", "Removing an agent")
 

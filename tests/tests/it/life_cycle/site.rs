@@ -188,7 +188,6 @@ impl Site {
     }
 
     pub(super) fn check_work(&mut self, step: &str) {
-        println!("checking {} after {step}", self.kind.name());
         match self.kind {
             Example::Service => self.check_requests(step),
             Example::Workers => self.check_jobs(step),

@@ -68,6 +68,7 @@ def test_one_job_leaves_on_sigterm(python, tmp_path):
     seed = free_address()
     with headcount.blocking.Node(cluster="jobs", bind=seed, voters=["a", "b", "c"]) as peer:
         job = python(EXAMPLES / "one_job.py", "a", tmp_path, seed)
+        job.expect("waits")  # A start that is cancelled does not leave gracefully.
         peer.wait_for(2)
         job.terminate()
         assert job.wait() == 0

@@ -18,6 +18,7 @@ use headcount_arbiter::{Elections, Voters};
 use headcount_lead::{Arbiter, ArbiterError, Group, Seat, Token};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
+use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 
 type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
 
@@ -91,7 +92,13 @@ pub(crate) async fn run_billing<F: Future<Output = Outcome>>(
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    // openraft logs errors during every deploy. The node reports the problems that last.
+    let filter: Targets = env::var("RUST_LOG").as_deref().unwrap_or("info,openraft=off").parse()?;
+    tracing_subscriber::registry()
+        .with(fmt::layer().with_writer(std::io::stderr))
+        .with(filter)
+        .init();
+
     let arguments = Vec::from_iter(env::args().skip(1));
     let [name, bind, seed, directory, voter_names @ ..] = &arguments[..] else {
         return Err("give these arguments: NAME BIND SEED DIRECTORY VOTER...".into());

@@ -11,7 +11,7 @@ fn the_example_starts_from_a_dns_seed_and_resigns_on_a_signal() {
     for name in ["TERM", "INT"] {
         let mut command = Command::new(&program);
         command.args(["a", "127.0.0.1:21653", "localhost:21653"]).arg(directory.path()).arg("a");
-        command.env_remove("HEADCOUNT_TICKET").stderr(Stdio::piped());
+        command.env_remove("HEADCOUNT_TICKET").env_remove("RUST_LOG").stderr(Stdio::piped());
         let mut process = Running(command.spawn().expect("it starts"));
         process.says("billing the invoices");
         assert!(signal(name, process.id()));

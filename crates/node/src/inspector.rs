@@ -35,6 +35,7 @@ use crate::view::details::{BanDocument, Details};
 pub use crate::view::doubt::DoubtView;
 pub use crate::view::history::{FailureDocument, HistoryDocument};
 pub use crate::view::vitals::VitalsView;
+pub use crate::view::voters::VotersView;
 use crate::view::{HealthView, QuorumView, RemoteDocument, View};
 
 /// An inspector has no clock. Ages count back from this time, which is later than any of them is
@@ -75,6 +76,11 @@ pub struct Inspection {
     pub doubt: Option<DoubtView>,
     /// `None` if the node runs 0.1.8 or older.
     pub quorum: Option<QuorumView>,
+    /// What will make a later operation fail, each with its remedy. Empty if the node runs 0.1.11
+    /// or older.
+    pub notes: Vec<String>,
+    /// The voters with which the node is configured. `None` if it runs 0.1.11 or older.
+    pub voters: Option<VotersView>,
     /// `None` without [`Inspector::with_history`], or if the node runs 0.1.7 or older.
     pub history: Option<HistoryDocument>,
 }
@@ -358,14 +364,27 @@ impl Inspector {
                 period_s: None,
                 doubt: None,
                 quorum: None,
+                notes: Vec::new(),
+                voters: None,
                 history: None,
             });
         };
 
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details { mut view, health, bans, vitals, period_s, doubt, quorum, history, .. } =
-            serde_json::from_value(details).map_err(invalid)?;
+        let Details {
+            mut view,
+            health,
+            bans,
+            vitals,
+            period_s,
+            doubt,
+            quorum,
+            notes,
+            voters,
+            history,
+            ..
+        } = serde_json::from_value(details).map_err(invalid)?;
 
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -393,6 +412,8 @@ impl Inspector {
             period_s,
             doubt,
             quorum,
+            notes,
+            voters,
             history,
         })
     }

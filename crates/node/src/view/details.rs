@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::HistoryDocument;
 use super::vitals::VitalsView;
+use super::voters::VotersView;
 use super::{HealthView, QuorumView, View};
 use crate::node::Node;
 use crate::problem::{Problem, ProblemKind};
@@ -36,6 +37,11 @@ pub(crate) struct Details {
     pub(crate) doubt: Option<DoubtView>,
     #[serde(default)]
     pub(crate) quorum: Option<QuorumView>,
+    /// See [`Node::notes`].
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
+    #[serde(default)]
+    pub(crate) voters: Option<VotersView>,
     /// Only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<HistoryDocument>,
@@ -68,6 +74,8 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
         period_s,
         doubt: DoubtView::of(node),
         quorum: Some(QuorumView::of(node)),
+        notes: node.notes(),
+        voters: Some(node.configured_voters()),
         history,
     };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));

@@ -27,7 +27,7 @@ fn run_script(script: &str, folder: &Path) {
 #[test]
 fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
     let folder = tempfile::tempdir().expect("a folder");
-    let script = commands("run.md", &["ticket --new"]) + &commands("security.md", &[".key"]);
+    let script = commands("run.md", &["ticket --new"]) + &commands("routines.md", &[".key"]);
     run_script(&script, folder.path());
 
     let path = |name: &str| format!("{}/{name}", folder.path().display());

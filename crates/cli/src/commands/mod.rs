@@ -4,6 +4,7 @@ pub(crate) mod agent_admin;
 pub(crate) mod bans;
 mod confirm;
 pub(crate) mod diff;
+mod drain_limits;
 pub(crate) mod events;
 pub(crate) mod explain;
 mod explain_checks;

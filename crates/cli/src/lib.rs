@@ -129,17 +129,30 @@ enum Command {
     /// Prints whether a running agent has quorum: recent contact with a majority
     Quorum(quorum::Args),
     /// Makes a running agent try once to join through other members
+    ///
+    /// The addresses do not become seeds. When the agent restarts, it contacts only its seeds and
+    /// the peers in its --state file.
     Join(agent_admin::JoinArgs),
     /// Makes a running agent leave its cluster gracefully and exit
+    ///
+    /// The member joins again when the agent restarts.
     Leave(agent_admin::LeaveArgs),
     /// Tells all members to send the agent's member no new work
+    ///
+    /// Without --persist, the drain ends when the agent restarts. The agent's sessions keep
+    /// serving, and the member remains a candidate in leader election.
     Drain(agent_admin::DrainArgs),
     /// Ends a drain
     Undrain(agent_admin::UndrainArgs),
     /// Sets and removes tags of the agent's member
+    ///
+    /// The changes are lost when the agent restarts. For a lasting tag, use the agent's option
+    /// --tag.
     #[command(subcommand)]
     Tag(agent_admin::Tag),
     /// Removes a member from the cluster and bans its name for a while
+    ///
+    /// The ban is lost if all members restart at the same time without a --state file.
     Evict(bans::EvictArgs),
     /// Lets an evicted member return
     Unban(bans::UnbanArgs),
@@ -148,6 +161,8 @@ enum Command {
     /// Stops counting a dead member as missing
     Forget(bans::ForgetArgs),
     /// Changes the failure detector and the detection time of a running cluster
+    ///
+    /// The change is lost if all members restart at the same time without a --state file.
     Set(agent_admin::SetArgs),
     /// Prints a new encryption key for a key file
     Keygen(keys::KeygenArgs),

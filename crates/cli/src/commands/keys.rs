@@ -46,7 +46,8 @@ pub(crate) struct TicketArgs {
     from: Option<PathBuf>,
 
     /// Address of a member to join through; may be repeated. Include the first member. Optional
-    /// with --key-file, for agents that have another source of seeds
+    /// with --key-file, for agents that have another source of seeds. With a DNS name that lists
+    /// all members, start the agents with --bootstrap-expect 1
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -127,7 +128,8 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
         output::note(&format!(
             "\nStart every member with it, the one at {first} included:\n\n  \
              {TICKET_VARIABLE}={ticket} headcount agent\n\n\
-             Keep it secret: whoever has it can read and change the member list."
+             If the seed is a DNS name that lists all members, add --bootstrap-expect 1.\n\
+             Keep the ticket secret: whoever has it can read and change the member list."
         ));
     }
     Ok(())

@@ -29,6 +29,9 @@ pub(crate) enum Command {
     /// Prints the value of a key
     Get(GetArgs),
     /// Writes a key of the agent's member, or of a shared map
+    ///
+    /// A member's key is lost when its agent restarts. A shared map is lost if all members restart
+    /// at the same time, even with a --state file.
     Set(SetArgs),
     /// Deletes a key of the agent's member, or of a shared map
     Delete(DeleteArgs),

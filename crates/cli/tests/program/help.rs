@@ -24,3 +24,15 @@ fn every_option_of_the_agent_has_a_heading() {
     let flags = general.lines().map(str::trim).filter(|line| line.starts_with('-'));
     assert_eq!(flags.collect::<Vec<_>>(), ["--config <FILE>", "-h, --help"]);
 }
+
+#[test]
+fn a_command_whose_effect_a_restart_ends_says_so() {
+    let commands =
+        ["join", "leave", "drain", "tag", "tag set", "tag remove", "state set", "evict", "set"];
+    for command in commands {
+        let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();
+        let help = headcount(&arguments).stdout;
+        let (description, _) = help.split_once("Usage:").expect("a usage line");
+        assert!(description.contains("restart"), "{command}: {description}");
+    }
+}

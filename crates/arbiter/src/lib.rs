@@ -25,6 +25,7 @@ mod heartbeat_tuner;
 mod lag;
 mod leader;
 mod log_isolation;
+mod lost_logs;
 mod members;
 mod message;
 mod network;

@@ -62,7 +62,9 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
 
         // In a problem, the first semicolon begins the remedy.
         let silent = format_silent(&silent).replace("; ", ", ");
+        let lost_logs = voter.lost_logs.lock().unwrap_or_else(PoisonError::into_inner).clone();
         voter.problem.set(match (leaderless, incomplete) {
+            _ if lost_logs.is_some() => lost_logs.map(VoterProblem::LostLogs),
             (PROBLEM_CHECKS, _) if !silent.is_empty() && !voter.has_log() => {
                 Some(VoterProblem::NoLog(silent))
             }

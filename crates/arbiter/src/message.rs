@@ -1,6 +1,6 @@
 //! The JSON messages between voters and clients.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headcount_lead::ledger::{Advice, Order, Report, Status};
@@ -84,6 +84,9 @@ pub(crate) enum Reply {
         /// This voter can read ledgers in the log. The first release cannot.
         #[serde(default)]
         keeps_ledgers: bool,
+        /// The ids of the voters in this voter's log. Releases up to 0.1.11 do not send them.
+        #[serde(default)]
+        admitted: BTreeSet<u64>,
     },
     Append(AppendEntriesResponse<u64>),
     /// The vote, and the time since the voter last heard from a Raft leader.

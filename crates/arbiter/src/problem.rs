@@ -31,6 +31,9 @@ pub enum VoterProblem {
     /// This voter is the Raft leader, and these voters answer but have long lacked a part of its
     /// log.
     Behind(String),
+    /// These voters run but have lost their Raft logs. They are a majority, so the others cannot
+    /// admit them again.
+    LostLogs(String),
 }
 
 impl VoterProblem {
@@ -64,6 +67,15 @@ impl VoterProblem {
                     "this voter has no Raft log yet, and the first start needs all voters, not only a majority ({why})"
                 ),
                 "start all of them with the same list, and check the network between them"
+                    .to_owned(),
+            ),
+            VoterProblem::LostLogs(names) => (
+                format!(
+                    "a majority of the voters has started with empty directories ({names}), so nobody can become leader"
+                ),
+                "if a disk is only not mounted or a path is wrong, correct that and restart the voter. Otherwise stop \
+                 all voters, delete the --arbiter directory of each, and start them again: the values and pauses of \
+                 all groups are then lost"
                     .to_owned(),
             ),
             VoterProblem::Stopped(why) => (

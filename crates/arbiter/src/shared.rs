@@ -1,5 +1,6 @@
 //! What the tasks of one voter share.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub(crate) struct SharedState<N: Network> {
     /// term.
     pub(crate) clerk: Mutex<(LeaderId, Clerk)>,
     pub(crate) problem: CurrentProblem,
+    /// The names of the voters that have lost their logs, while they are a majority.
+    pub(crate) lost_logs: Mutex<Option<String>>,
     pub(crate) incoming: IncomingSnapshot,
     /// The commit index of the first Raft leader that this voter has heard since its start.
     pub(crate) first_commit_index: OnceLock<u64>,
@@ -87,6 +90,11 @@ impl<N: Network> SharedState<N> {
     /// False before the voters' first start, and after this voter has lost its disk.
     pub(crate) fn has_log(&self) -> bool {
         self.running().raft.metrics().borrow().membership_config.nodes().next().is_some()
+    }
+
+    /// The ids of the voters in this voter's log, without learners.
+    pub(crate) fn admitted_ids(&self) -> BTreeSet<u64> {
+        self.running().raft.metrics().borrow().membership_config.membership().voter_ids().collect()
     }
 
     pub(crate) fn is_banned(&self, member: &str) -> bool {

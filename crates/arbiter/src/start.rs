@@ -18,6 +18,7 @@ use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::heartbeat_tuner::{HeartbeatTuner, measure};
 use crate::log_isolation::outside_caller_span;
+use crate::lost_logs;
 use crate::members::{maintain, measure_disk};
 use crate::message::Request;
 use crate::network::{Network, Peers};
@@ -197,6 +198,7 @@ impl<N: Network> Voter<N> {
             age: Mutex::new(Age::new(age)),
             clerk: Mutex::new((LeaderId::default(), Clerk::new(Time::ZERO))),
             problem: CurrentProblem::default(),
+            lost_logs: Mutex::default(),
             incoming: IncomingSnapshot::default(),
             first_commit_index: OnceLock::new(),
             node: OnceLock::new(),
@@ -204,6 +206,7 @@ impl<N: Network> Voter<N> {
         });
 
         tokio::spawn(maintain(Arc::downgrade(&voter)).instrument(span.clone()));
+        tokio::spawn(lost_logs::watch(Arc::downgrade(&voter)).instrument(span.clone()));
         tokio::spawn(measure_disk(Arc::downgrade(&voter)).instrument(span));
         Ok(Voter(voter))
     }

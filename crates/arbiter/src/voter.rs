@@ -133,6 +133,7 @@ impl<N: Network> SharedState<N> {
                     is_new: !has_log,
                     needs: Some(self.tuner.needs()),
                     keeps_ledgers: true,
+                    admitted: self.admitted_ids(),
                 },
                 Err(fatal) => stopped(&fatal),
             },

@@ -10,6 +10,7 @@ mod elections;
 mod embedded;
 mod hand_over;
 mod ledgers;
+mod lost_logs;
 mod members;
 mod stack;
 mod suite;

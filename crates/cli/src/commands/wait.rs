@@ -162,7 +162,16 @@ async fn check(
         let node = &view.node;
         let down = names(|state| state == State::Down);
         let down = if down.is_empty() { down } else { format!("; down: {down}") };
-        let missing = format!("{node} sees {live}, not {wanted}: {}{down}", names(State::is_live));
+        let mut missing =
+            format!("{node} sees {live}, not {wanted}: {}{down}", names(State::is_live));
+        // If a voter is among the members that are down, the agent's reason has the remedy.
+        if args.caught_up
+            && !down.is_empty()
+            && let Ok(Err(Failure::Unmet(reason))) =
+                timeout_at(deadline, check_caught_up(source, node)).await
+        {
+            missing = format!("{missing}\n{reason}");
+        }
         return Err(Failure::Unmet(missing));
     }
 

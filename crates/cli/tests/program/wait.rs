@@ -99,3 +99,22 @@ fn an_agent_has_caught_up_once_it_has_the_maps_of_a_peer() {
     assert_eq!(b.send("GET", "/v1/maps/m/k", "").0, 200);
     assert_eq!(headcount(&["wait", "--caught-up", "--node", &a.gossip]).code, Some(2));
 }
+
+#[test]
+fn a_wait_for_all_members_says_how_to_replace_a_dead_voter() {
+    let voters = ["--voter", "a", "--voter", "b", "--voter", "c", "--detection-time", "1s"];
+    let a = Agent::start("a", &voters);
+    let join = |name: &str| Agent::start(name, &[&voters[..], &["--seed", &a.gossip]].concat());
+    let wait = |more: &[&str]| {
+        headcount(&[&["wait", "--members", "3", "--agent", &a.http], more].concat())
+    };
+    let _b = join("b");
+    let c = join("c");
+    assert_eq!(wait(&["--converged", "--timeout", "4m"]).code, Some(0));
+
+    drop(c);
+    eventually("it names the remedy", || {
+        let ended = wait(&["--caught-up", "--timeout", "0s"]);
+        ended.code == Some(1) && ended.stderr.contains("its replacement under the same name")
+    });
+}

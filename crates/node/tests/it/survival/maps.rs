@@ -100,5 +100,10 @@ async fn a_voter_has_caught_up_only_when_it_votes_and_the_quorum_can_spare_a_vot
     assert!(start.elapsed() >= c.parameters().detection_time);
     cluster.kill("a").await;
     sleep(SETTLE).await;
-    assert!(c.catching_up().await.is_some_and(|reason| reason.ends_with("down: a")));
+    let reason = c.catching_up().await.expect("a is down");
+    for part in ["down: a;", "certainly off, start its replacement under the same name"] {
+        assert!(reason.contains(part), "{reason}");
+    }
+    cluster.add("a", |builder| builder.voters(VOTERS)).await;
+    caught_up(&c).await;
 }

@@ -71,6 +71,22 @@ groups:
           summary: "{{ $labels.job }}: a group may be unable to fail over: {{ $labels.kind }}"
           description: "`headcount doctor` on the hosts of the group says what to do."
 
+      - alert: HeadcountNoSeedLeft
+        expr: max by (job) (headcount_notes{kind="no_seed"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: no seed is left, so a member that starts may be unable to join"
+          description: "`headcount doctor` on an agent with the note names the seeds. If they are gone, give all members live seeds."
+
+      - alert: HeadcountVoterLeft
+        expr: max by (job) (headcount_notes{kind="voter_left"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a voter has left, so stopping another voter may end the quorum"
+          description: "`headcount doctor` names the voter. Start it, or its replacement under the same name."
+
       - alert: HeadcountStillPaused
         expr: max by (job) (headcount_problems{kind="group_paused"}) > 0
         for: 12h

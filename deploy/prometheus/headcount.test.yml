@@ -167,3 +167,23 @@ tests:
         eval_time: 13h
         exp_samples:
           - {labels: '{alertname="HeadcountStillPaused"}', value: 1}
+
+  - name: notes on seeds and voters raise one warning each after 15 minutes, and a stale ticket none
+    interval: 1m
+    input_series:
+      - {series: 'up{job="headcount", instance="a"}', values: '1x60'}
+      - {series: 'headcount_notes{job="headcount", instance="a", kind="no_seed"}', values: '1x30 0x29'}
+      - {series: 'headcount_notes{job="headcount", instance="b", kind="no_seed"}', values: '1x30 0x29'}
+      - {series: 'headcount_notes{job="headcount", instance="a", kind="voter_left"}', values: '1x30 0x29'}
+      - {series: 'headcount_notes{job="headcount", instance="b", kind="voter_left"}', values: '1x30 0x29'}
+      - {series: 'headcount_notes{job="headcount", instance="a", kind="stale_ticket"}', values: '1x60'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 14m
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="HeadcountNoSeedLeft", severity="warning"}', value: 1}
+          - {labels: '{alertname="HeadcountVoterLeft", severity="warning"}', value: 1}
+      - expr: ALERTS
+        eval_time: 40m

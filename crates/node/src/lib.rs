@@ -111,6 +111,7 @@ pub mod lookup;
 #[cfg(feature = "metrics")]
 pub mod metrics;
 mod node;
+mod note;
 pub mod ownership;
 mod presence;
 mod problem;

@@ -15,8 +15,8 @@ pub(crate) struct AgentHealth {
     /// The current time between two probes, in seconds. Older nodes send none.
     #[serde(default)]
     pub(crate) period_s: Option<f64>,
-    /// What may be a mistake in the agent's configuration, and may as well be intended: a sentence
-    /// each.
+    /// What may be a mistake in the agent's configuration, and what will make a later operation
+    /// fail: a sentence each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<String>,
     /// The names from the agent's state file that are not live, and whose addresses it uses as

@@ -12,6 +12,7 @@ use super::{describe, family};
 use crate::doubt::Doubt;
 use crate::listing::Listing;
 use crate::node::Node;
+use crate::note::Note;
 use crate::problem::Problem;
 use crate::quorum::Quorum;
 use crate::stats::Condition;
@@ -22,6 +23,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::R
     condition(encoder, &node.condition())?;
     doubt(encoder, node.doubt())?;
     problems(encoder, &node.problems())?;
+    notes(encoder, &node.shared().notes.load())?;
     quorum(encoder, &node.quorum())?;
     buffers(encoder, node)
 }
@@ -143,6 +145,19 @@ fn problems(encoder: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> fmt::R
         *counts.entry(&problem.kind).or_default() += 1;
     }
     family(encoder, "problems", help, "kind", ConstGauge::new, counts)
+}
+
+fn notes(encoder: &mut DescriptorEncoder<'_>, notes: &[Note]) -> fmt::Result {
+    let help = "Conditions at this node that will make a later operation fail, by kind";
+    let count = |kind: &str| notes.iter().filter(|note| note.kind() == kind).count();
+    family(
+        encoder,
+        "notes",
+        help,
+        "kind",
+        ConstGauge::new,
+        Note::KINDS.map(|kind| (kind, count(kind))),
+    )
 }
 
 /// How full the bounded parts are, and how much they hold.

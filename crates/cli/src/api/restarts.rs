@@ -1,5 +1,6 @@
 //! What a rolling restart or upgrade asks of an agent.
 
+use headcount::inspector::VotersView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,9 +13,20 @@ pub(crate) struct CaughtUp {
     pub(crate) reason: Option<String>,
 }
 
-/// The release that a member runs.
+/// The release that a member runs, and its voters.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ReleaseView {
     /// Such as `0.1.3`. Null for 0.1.2 and older releases, which do not tell.
     pub(crate) release: Option<String>,
+    /// The member's configured voters: `names` and `expected_size`. Absent if it has neither, or
+    /// runs 0.1.11 or older.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Object>)]
+    pub(crate) voters: Option<VotersView>,
+}
+
+impl ReleaseView {
+    pub(crate) fn new(release: Option<String>, voters: Option<VotersView>) -> ReleaseView {
+        ReleaseView { release, voters: voters.filter(|voters| *voters != VotersView::default()) }
+    }
 }

@@ -15,6 +15,7 @@ use headcount::text::{clean, shell_word};
 use headcount::view::{HealthView, MemberView, RemoteDocument, View};
 use headcount::{Builder, Node, Problem, ProblemKind};
 
+use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
 use crate::assessment::{Counts, State};
@@ -214,13 +215,10 @@ impl NodeClient {
         Ok(versioned(self.inspect_member(view, name).await?))
     }
 
-    /// The release that a member of `view` runs. Fails as [`NodeClient::view_of`].
-    pub(super) async fn release_of(
-        &self,
-        view: &View,
-        name: &str,
-    ) -> Result<Option<String>, Failure> {
-        Ok(self.inspect_member(view, name).await?.release)
+    /// The release that a member of `view` runs, and its voters. Fails as [`NodeClient::view_of`].
+    pub(super) async fn release_of(&self, view: &View, name: &str) -> Result<ReleaseView, Failure> {
+        let found = self.inspect_member(view, name).await?;
+        Ok(ReleaseView::new(found.release, found.voters))
     }
 
     async fn inspect_member(&self, view: &View, name: &str) -> Result<Inspection, Failure> {

@@ -39,7 +39,7 @@ impl SourceArgs {
     /// Both sources are named, or the keys for `--node` are invalid.
     pub(crate) async fn open(&self) -> Result<Source, Failure> {
         let Some(node) = self.node.open().await? else {
-            return Ok(Source::Agent(self.agent.clone()));
+            return Ok(Source::Agent(Agent { offers_node: true, ..self.agent.clone() }));
         };
         // To clap, the variable would conflict with --node just as the flag does.
         if self.agent.typed_address().is_some() {
@@ -100,7 +100,7 @@ impl Source {
                         cluster,
                         warnings: Vec::new(),
                         period_s: found.period_s,
-                        notes: Vec::new(),
+                        notes: found.notes,
                         remembered_peers: Vec::new(),
                     },
                     found.doubt,
@@ -111,11 +111,22 @@ impl Source {
         Ok((view, health, doubt))
     }
 
-    /// The agent's notes on its configuration. They are no problems, so a failed request counts as
-    /// none.
-    pub(crate) async fn notes(&self) -> Vec<String> {
-        let Source::Agent(agent) = self else { return Vec::new() };
-        agent.get("/v1/health").await.map(|it: AgentHealth| it.notes).unwrap_or_default()
+    /// The view and the node's notes, to be printed as text. Notes are no problems, so a failed
+    /// request for them counts as none.
+    pub(crate) async fn view_and_notes(&self) -> Result<(View, Vec<String>), Failure> {
+        let (mut view, notes) = match self {
+            Source::Agent(agent) => {
+                let view = self.view().await?;
+                let health = agent.get::<AgentHealth>("/v1/health").await;
+                (view, health.map(|health| health.notes).unwrap_or_default())
+            }
+            Source::Node(node) => {
+                let found = node.inspect().await?;
+                (found.view, found.notes)
+            }
+        };
+        self.suggest_in(&mut view);
+        Ok((view, notes.iter().map(|note| self.suggest(note)).collect()))
     }
 
     pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {
@@ -153,19 +164,15 @@ impl Source {
         }
     }
 
-    /// The release that a live member runs. `None`: 0.1.2 or older.
-    pub(crate) async fn release_of(
-        &self,
-        view: &View,
-        name: &str,
-    ) -> Result<Option<String>, Failure> {
+    /// The release that a live member runs, and its voters.
+    pub(crate) async fn release_of(&self, view: &View, name: &str) -> Result<ReleaseView, Failure> {
         let agent = match self {
             Source::Agent(agent) => agent,
             Source::Node(node) => return node.release_of(view, name).await,
         };
         match agent.get_if_known(&format!("{}/release", member_path(name))).await? {
-            Some(ReleaseView { release }) => Ok(release),
-            None if name == view.node => Ok(None),
+            Some(answer) => Ok(answer),
+            None if name == view.node => Ok(ReleaseView::new(None, None)),
             None => Err(Failure::Unmet("the agent runs a release that cannot ask".to_owned())),
         }
     }

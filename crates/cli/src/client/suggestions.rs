@@ -11,6 +11,15 @@ const READING: [&str; 6] = ["explain", "health", "members", "report", "rtt", "vi
 /// The suggested commands that take only `--agent`.
 const AGENT_ONLY: [&str; 7] = ["evict", "forget", "leaders", "resume", "set", "unban", "undrain"];
 
+/// The methods of `Node` with which a service does what such a command does.
+const METHODS: [(&str, &str); 5] = [
+    ("evict", "evict"),
+    ("forget", "forget"),
+    ("set", "set_parameters"),
+    ("unban", "unban"),
+    ("undrain", "set_serving"),
+];
+
 /// The flags that select an agent or a node. Each begins with a space.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Flags<'a> {
@@ -32,17 +41,27 @@ impl Flags<'_> {
         }
     }
 
-    /// Adds the flags to each command in backticks that takes them, and says if a command needs an
-    /// agent instead.
+    /// Adds the flags to each command in backticks that takes them. With `--node`, a command that
+    /// needs an agent is put into words instead.
     pub(crate) fn add_to(self, text: &str) -> String {
         let mut result = String::new();
         let mut copied = 0;
-        let mut note = String::new();
+        let mut agent_only = Vec::new();
         for place in in_backticks(text) {
             let command = &text[place.clone()];
             let Some(arguments) = command.strip_prefix("headcount ") else { continue };
             let name = arguments.split(' ').next().unwrap_or_default();
-            let (is_reading, is_agent_only) = (READING.contains(&name), AGENT_ONLY.contains(&name));
+            let is_reading = READING.contains(&name);
+            let is_agent_only = AGENT_ONLY.contains(&name);
+
+            if is_agent_only && matches!(self, Flags::Node(_)) {
+                result += &text[copied..place.start - 1];
+                result = with_words(&result, arguments);
+                copied = place.end + 1;
+                agent_only.push(name);
+                continue;
+            }
+
             let (command, flags) = match (self, unquoted(command, " --node ").next()) {
                 // The node's own address lacks the keys, and any forwarded port, that the user has
                 // given.
@@ -53,11 +72,45 @@ impl Flags<'_> {
             };
             result.extend([&text[copied..place.start], &with_flags(command, flags)]);
             copied = place.end;
-            if is_agent_only && matches!(self, Flags::Node(_)) {
-                note = format!(" (`{name}` needs an agent)");
-            }
         }
-        result + &text[copied..] + &note
+        result + &text[copied..] + &how_to_act(&agent_only)
+    }
+}
+
+/// Continues the sentence `before` with what the command with these arguments does.
+fn with_words(before: &str, arguments: &str) -> String {
+    // A sentence that names the command as its means has already said what to do.
+    if let Some(goal) = before.strip_suffix(" with ") {
+        return goal.strip_suffix(", as").unwrap_or(goal).to_owned();
+    }
+
+    let (name, operands) = arguments.split_once(' ').unwrap_or((arguments, ""));
+    let operand = |word: &str| word.strip_prefix("-- ").unwrap_or(word).to_owned();
+    let action = match (operands, operands.strip_prefix("--for 1s ")) {
+        ("", _) => format!("{name} it"),
+        ("--all-down", _) => format!("{name} all members that are down"),
+        (_, Some(member)) => format!("{name} {} for 1 s", operand(member)),
+        (_, None) => format!("{name} {}", operand(operands)),
+    };
+    match before.strip_suffix("run ") {
+        Some(before) => format!("{before}{action}"),
+        None if before.is_empty() || before.ends_with("; ") => {
+            format!("{before}a request to {action}")
+        }
+        None => format!("{before}{action}"),
+    }
+}
+
+/// Says who can do what these commands do. Empty if there are none.
+fn how_to_act(commands: &[&str]) -> String {
+    if commands.is_empty() {
+        return String::new();
+    }
+    let methods = METHODS.iter().filter(|(command, _)| commands.contains(command));
+    let methods = Vec::from_iter(methods.map(|(_, method)| format!("`Node::{method}`")));
+    match methods.join(" and ").as_str() {
+        "" => " (--node only reads: use an agent)".to_owned(),
+        methods => format!(" (--node only reads: use an agent, or {methods} in the service)"),
     }
 }
 
@@ -90,11 +143,57 @@ mod tests {
             (
                 "`headcount view --census --node h:1`, or `headcount forget b`",
                 "`headcount view --census --node h:1`, or `headcount forget b -a`",
-                "`headcount view --census -n`, or `headcount forget b` (`forget` needs an agent)",
+                "`headcount view --census -n`, or forget b (--node only reads: use an agent, or \
+                 `Node::forget` in the service)",
             ),
         ] {
             assert_eq!(Flags::Agent(" -a").add_to(text), with_agent);
             assert_eq!(Flags::Node(" -n").add_to(text), with_node);
+        }
+    }
+
+    #[test]
+    fn with_node_a_command_that_needs_an_agent_is_put_into_words() {
+        for (text, words, means) in [
+            (
+                "run `headcount evict --for 1s -- -a`, `headcount forget b`; this removes",
+                "evict -a for 1 s, forget b; this removes",
+                ", or `Node::evict` and `Node::forget` in the service",
+            ),
+            (
+                "restart them or run `headcount forget --all-down`",
+                "restart them or forget all members that are down",
+                ", or `Node::forget` in the service",
+            ),
+            (
+                "`headcount forget 'a` b'` removes it",
+                "a request to forget 'a` b' removes it",
+                ", or `Node::forget` in the service",
+            ),
+            (
+                "evicted; `headcount unban b` lets it return",
+                "evicted; a request to unban b lets it return",
+                ", or `Node::unban` in the service",
+            ),
+            (
+                "change the cluster with `headcount set --detector swim`, or upgrade",
+                "change the cluster, or upgrade",
+                ", or `Node::set_parameters` in the service",
+            ),
+            (
+                "end the drain of a member, as with `headcount undrain`",
+                "end the drain of a member",
+                ", or `Node::set_serving` in the service",
+            ),
+            (
+                "run `headcount undrain` when it may get work",
+                "undrain it when it may get work",
+                ", or `Node::set_serving` in the service",
+            ),
+            ("end that with `headcount resume db`", "end that", ""),
+        ] {
+            let expected = format!("{words} (--node only reads: use an agent{means})");
+            assert_eq!(Flags::Node(" -n").add_to(text), expected);
         }
     }
 

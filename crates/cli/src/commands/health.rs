@@ -9,7 +9,8 @@ use headcount::{Problem, ProblemKind};
 use crate::api::UNKNOWN_LEVEL;
 use crate::assessment::{Counts, State, is_alone_since_start, is_sure, replaced_count};
 use crate::client::source::SourceArgs;
-use crate::commands::releases::Releases;
+use crate::commands::releases::{self, Releases};
+use crate::commands::voter_lists;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
@@ -28,7 +29,8 @@ const SUSPECTS_MAX: usize = 10;
 /// An early warning of this many percent is worth a line. The agent calls such members degrading.
 const WARNING: u8 = 50;
 
-/// `headcount doctor` asks at most this many members for their releases, for this time.
+/// `headcount doctor` asks its node and at most this many other members for their releases and
+/// voters, for this time.
 const RELEASES_ASKED: usize = 32;
 const RELEASES_TIME: Duration = Duration::from_secs(1);
 
@@ -84,19 +86,32 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
 /// The source does not answer, or there are problems.
 pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let view = if args.json { source.view().await? } else { source.view_for_text().await? };
-    let terminal = Terminal::now();
-    if args.json {
+    let view = if args.json {
+        let view = source.view().await?;
         output::json(&view.problems)?;
+        view
     } else {
+        let (view, notes) = source.view_and_notes().await?;
+        let terminal = Terminal::now();
         output::line(&problems(&view, &terminal))?;
-        let asked = view.members.iter().step_by(view.members.len().div_ceil(RELEASES_ASKED).max(1));
-        let mixture = Releases::ask(&source, &view, asked, RELEASES_TIME).await.mixture();
-        for note in source.notes().await.into_iter().chain(mixture) {
+
+        let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await;
+        let differences = [Releases::of(&answers).mixture(), voter_lists::difference(&answers)];
+        for note in notes.into_iter().chain(differences.into_iter().flatten()) {
             output::line(&terminal.wrap(&format!("note: {note}"), 2))?;
         }
-    }
+        view
+    };
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
+}
+
+/// The members that `doctor` compares. The node itself is always among them, so that `doctor` on a
+/// misconfigured host finds the difference in a cluster of any size.
+fn sample(view: &View) -> impl Iterator<Item = &MemberView> {
+    let is_own = |member: &&MemberView| member.name == view.node;
+    let step = view.members.len().div_ceil(RELEASES_ASKED).max(1);
+    let others = view.members.iter().step_by(step).filter(move |member| !is_own(member));
+    view.members.iter().find(is_own).into_iter().chain(others)
 }
 
 /// The text of `doctor`, without its notes.
@@ -338,6 +353,17 @@ mod tests {
             ),
             "{text}"
         );
+    }
+
+    #[test]
+    fn a_sample_of_a_large_cluster_has_the_node_itself_once() {
+        let members = (0..64).map(|number| member(&format!("n{number}"), "alive"));
+        let mut view = view(members.collect());
+        for (node, count) in [("n1", 33), ("n2", 32)] {
+            view.node = node.to_owned();
+            assert_eq!(sample(&view).filter(|member| member.name == node).count(), 1);
+            assert_eq!(sample(&view).count(), count);
+        }
     }
 
     #[test]

@@ -21,4 +21,5 @@ pub(crate) mod rtt;
 pub(crate) mod state;
 pub(crate) mod versions;
 pub(crate) mod view;
+mod voter_lists;
 pub(crate) mod wait;

@@ -8,6 +8,7 @@ use headcount::view::{MemberView, View};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
+use crate::api::restarts::ReleaseView;
 use crate::assessment::State;
 use crate::client::source::Source;
 use crate::show::names::ranges;
@@ -27,21 +28,30 @@ const NAMES_WIDTH: usize = 40;
 #[derive(Debug, Serialize)]
 pub(super) struct Releases(BTreeMap<String, Option<String>>);
 
+/// What each member that was asked has answered, if anything.
+pub(super) type Answers = BTreeMap<String, Option<ReleaseView>>;
+
+/// Asks those of the members that are live. The time limit covers all requests together.
+pub(super) async fn ask<'a>(
+    source: &Source,
+    view: &View,
+    members: impl Iterator<Item = &'a MemberView>,
+    time: Duration,
+) -> Answers {
+    let deadline = Instant::now() + time;
+    let asked = members.filter(|it| State::of(it).is_live()).map(|member| async move {
+        let answer = timeout_at(deadline, source.release_of(view, &member.name)).await;
+        (member.name.clone(), answer.ok().and_then(Result::ok))
+    });
+    stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).collect().await
+}
+
 impl Releases {
-    /// Asks those of the members that are live. The time limit covers all requests together.
-    pub(super) async fn ask<'a>(
-        source: &Source,
-        view: &View,
-        members: impl Iterator<Item = &'a MemberView>,
-        time: Duration,
-    ) -> Releases {
-        let deadline = Instant::now() + time;
-        let asked = members.filter(|it| State::of(it).is_live()).map(|member| async move {
-            let answer = timeout_at(deadline, source.release_of(view, &member.name)).await;
-            let release = answer.ok().and_then(Result::ok);
-            (member.name.clone(), release.map(|it| it.unwrap_or_else(|| OLDER.to_owned())))
-        });
-        Releases(stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).collect().await)
+    pub(super) fn of(answers: &Answers) -> Releases {
+        let release = |answer: &ReleaseView| answer.release.as_deref().unwrap_or(OLDER).to_owned();
+        let releases =
+            answers.iter().map(|(name, answer)| (name.clone(), answer.as_ref().map(release)));
+        Releases(releases.collect())
     }
 
     pub(super) fn table(&self, terminal: &Terminal) -> String {

@@ -93,7 +93,9 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
     let down = cluster.run(&["members", "--status", "down", "--json"]).json();
     assert_eq!(down["members"].as_array().map(Vec::len), Some(1));
     assert_says(&cluster.run(&["health"]), 1, "2 of 3 members are up");
-    assert_says(&cluster.run(&["doctor"]), 1, "(`forget` needs an agent)");
+    let doctor = cluster.run(&["doctor"]);
+    assert_says(&doctor, 1, "or forget 'c; d' if it does not return (--node only reads: ");
+    assert!(!doctor.stdout.contains("headcount forget"), "{}", doctor.stdout);
     assert_says(&cluster.run(&["explain", "c; d"]), 0, "declared down by");
     assert_says(&cluster.run(&["diff", "a", "b"]), 0, "a and b see the same members");
     assert_says(&cluster.run(&["view", "--census"]), 0, "1 view among 2 nodes: converged");
@@ -169,7 +171,7 @@ fn an_agent_and_its_node_give_the_same_documents() {
     let [agent, node] = both(&["explain", "x"]);
     assert!(
         node.stdout.starts_with("evicted until")
-            && node.stdout.split('`').next() == agent.stdout.split('`').next(),
+            && node.stdout.split(';').next() == agent.stdout.split(';').next(),
         "{}",
         node.stdout
     );

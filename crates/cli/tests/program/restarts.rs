@@ -20,6 +20,21 @@ fn members_lists_the_release_of_each_live_member() {
 }
 
 #[test]
+fn doctor_notes_that_members_have_different_voters() {
+    let a = Agent::start("a", &["--voter", "a", "--voter", "b"]);
+    let _b = Agent::start("b", &["--seed", &a.gossip, "--voter", "b", "--voter", "a"]);
+    let _c = Agent::start("c", &["--seed", &a.gossip, "--voter", "a", "--voter", "c"]);
+    let _without_voters = Agent::start("d", &["--seed", &a.gossip]);
+    for source in [["--agent", &a.http], ["--node", &a.gossip]] {
+        eventually("it is a note, and no problem", || {
+            let shown = headcount(&[&["doctor"], &source[..]].concat());
+            let note = "can have a quorum: [a, b] on a, b; [a, c] on c. This is expected during";
+            shown.code == Some(0) && shown.stdout.contains(note)
+        });
+    }
+}
+
+#[test]
 fn a_graceful_leave_after_a_crash_is_explained_as_a_leave() {
     let a = Agent::start("a", &[]);
     let says = |text: &str| {

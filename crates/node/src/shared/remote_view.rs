@@ -14,6 +14,7 @@ use crate::listing::Listing;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
 use crate::text::escape_controls;
+use crate::view::voters::VotersView;
 
 /// Another member's view of the cluster, from [`Node::view_of`](crate::Node::view_of).
 #[derive(Clone, Debug)]
@@ -35,6 +36,9 @@ pub struct RemoteView {
     /// The Headcount release that the remote member runs, such as `0.1.3`. `None` if the release is
     /// 0.1.2 or older.
     pub release: Option<String>,
+    /// For `headcount doctor`. `None` if the release is 0.1.11 or older.
+    #[doc(hidden)]
+    pub voters: Option<VotersView>,
 }
 
 /// The release of this library.
@@ -42,8 +46,10 @@ pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The part of the details in a reply that members get, too.
 #[derive(Deserialize, Serialize)]
-struct Release {
+struct MemberDetails {
     release: String,
+    #[serde(default)]
+    voters: Option<VotersView>,
 }
 
 /// A network link from a remote member to one of its peers, as reported in that member's
@@ -84,9 +90,10 @@ pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewRepl
 }
 
 /// The encoded reply to another member.
-pub(crate) fn encoded_reply(name: &Name, shared: &Shared) -> Vec<u8> {
+pub(crate) fn encoded_reply(name: &Name, shared: &Shared, voters: VotersView) -> Vec<u8> {
     let mut message = ViewMessage::new(reply(name, shared, &shared.listing()));
-    message.details = serde_json::to_string(&Release { release: RELEASE.to_owned() }).ok();
+    let details = MemberDetails { release: RELEASE.to_owned(), voters: Some(voters) };
+    message.details = serde_json::to_string(&details).ok();
     message.encode()
 }
 
@@ -107,15 +114,16 @@ impl RemoteView {
                 samples: link.pings,
             }),
         };
-        let release = details.and_then(|details| serde_json::from_str::<Release>(details).ok());
-        let release = release.map(|it| escape_controls(&it.release).to_string());
+        let details = details.and_then(|text| serde_json::from_str::<MemberDetails>(text).ok());
+        let release = details.as_ref().map(|details| escape_controls(&details.release));
+        let voters = details.and_then(|details| details.voters);
         let links = links.into_iter().map(link).collect();
-        RemoteView { name, view_id, joined, members, links, release }
+        RemoteView { name, view_id, joined, members, links, release, voters }
     }
 
     /// The view of this node itself.
-    pub(crate) fn own(name: &Name, shared: &Arc<Shared>) -> RemoteView {
+    pub(crate) fn own(name: &Name, shared: &Arc<Shared>, voters: VotersView) -> RemoteView {
         let view = RemoteView::new(reply(name, shared, &shared.listing()), None, shared.now());
-        RemoteView { release: Some(RELEASE.to_owned()), ..view }
+        RemoteView { release: Some(RELEASE.to_owned()), voters: Some(voters), ..view }
     }
 }

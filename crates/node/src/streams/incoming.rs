@@ -30,6 +30,7 @@ use crate::store::Store;
 use crate::streams::inspections::Inspections;
 use crate::transport::connection::{Connection, ConnectionError};
 use crate::transport::meter::SENDER_PATIENCE;
+use crate::view::voters::VotersView;
 
 /// At most this many requests are read at once. Their class is not known before that.
 const READING_MAX: usize = 160;
@@ -52,7 +53,7 @@ const CLOSING_MAX: usize = 32;
 pub(crate) struct Answers {
     pub(crate) cluster: ClusterId,
     pub(crate) name: Name,
-    pub(crate) voters: Vec<Name>,
+    pub(crate) voters: VotersView,
     pub(crate) shared: Arc<Shared>,
     pub(crate) calls: Arc<CallState>,
     pub(crate) store: Store,
@@ -243,7 +244,11 @@ impl Answers {
     fn classify(&self, header: &RequestHeader, request: &Request) -> (Class, Lane) {
         let (class, service) = request::classify(request);
         let caller = header.caller.as_ref();
-        let is_from_voter = || caller.is_some_and(|caller| self.voters.contains(caller));
+        let is_from_voter = || {
+            caller.is_some_and(|caller| {
+                self.voters.names.iter().any(|voter| voter == caller.as_str())
+            })
+        };
         let class = if class == Class::Leases && is_from_voter() { Class::Internal } else { class };
         (class, Lane { service: service.into(), peer: caller.map(Name::id), depth: header.depth })
     }
@@ -255,7 +260,9 @@ impl Answers {
 
     async fn reply(&self, header: &RequestHeader, request: Request) -> Reply {
         Reply::Body(match request {
-            Request::View => remote_view::encoded_reply(&self.name, &self.shared),
+            Request::View => {
+                remote_view::encoded_reply(&self.name, &self.shared, self.voters.clone())
+            }
             // As with datagrams, only members may write. One that has just joined sends its entries
             // again.
             Request::Store(message) if !message.updates.is_empty() && !self.is_member(header) => {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::api::vitals::ViewWithVitals;
 use crate::assessment::is_sure;
 use crate::client::source::{Source, SourceArgs};
-use crate::commands::releases::Releases;
+use crate::commands::releases::{self, Releases};
 use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::output;
@@ -73,7 +73,8 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let mut found = source.view_with_vitals().await?;
     if args.releases {
         let members = found.view.members.iter().filter(|member| args.filter.matches(member));
-        let releases = Releases::ask(&source, &found.view, members, RELEASES_TIME).await;
+        let answers = releases::ask(&source, &found.view, members, RELEASES_TIME).await;
+        let releases = Releases::of(&answers);
         match args.json {
             true => output::json(&releases)?,
             false => output::line(&releases.table(&Terminal::now()))?,

@@ -99,6 +99,10 @@ impl EventLog {
         EventLog { is_session: self.quiet && tags.contains_key("session"), ..self }
     }
 
+    pub(crate) fn is_session(&self) -> bool {
+        self.is_session
+    }
+
     pub(crate) fn log(&mut self, now: Instant, event: &Event) {
         match event {
             Event::HealthChanged { .. } | Event::QuorumChanged { .. } if self.is_session => {

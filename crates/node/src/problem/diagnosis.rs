@@ -202,7 +202,8 @@ impl Diagnosis<'_> {
             let remedy = format!("advertise another address, or open the port for {protocols}");
             problems.push(Problem::public(ProblemKind::NotReached, message, remedy));
         }
-        problems.extend(self.of_own_address().filter(|_| !not_reached));
+        let own = self.members.get(self.name.as_str()).filter(|_| !not_reached);
+        problems.extend(own.and_then(|own| of_own_address(own, self.members)));
 
         if isolated {
             let message = "this node has no contact with any other member";
@@ -232,17 +233,6 @@ impl Diagnosis<'_> {
         }
 
         problems
-    }
-
-    /// Some members report that they cannot reach this node.
-    fn of_own_address(&self) -> Option<Problem> {
-        let own = self.members.get(self.name.as_str())?;
-        let who = reporters(own, self.members)?;
-        let message =
-            format!("{who} not reach this node at its advertised address {}", own.address());
-        let remedy = "--advertise an address on a network that all members share, or check the routes and firewalls \
-                      between the hosts";
-        Some(Problem::public(ProblemKind::PartiallyReachable, message, remedy))
     }
 
     /// Configured voters that match no member.
@@ -376,6 +366,15 @@ impl Diagnosis<'_> {
             };
         Problem::public(ProblemKind::Failed, format!("failed {ago} ago: {why}"), remedy)
     }
+}
+
+/// Some members report that they cannot reach `own`, which is this node.
+pub(crate) fn of_own_address(own: &Member, members: &Members) -> Option<Problem> {
+    let who = reporters(own, members)?;
+    let message = format!("{who} not reach this node at its advertised address {}", own.address());
+    let remedy = "--advertise an address on a network that all members share, or check the routes and firewalls \
+                  between the hosts";
+    Some(Problem::public(ProblemKind::PartiallyReachable, message, remedy))
 }
 
 /// `None` if the figures show no lasting loss. They start afresh when a slow link recovers, while

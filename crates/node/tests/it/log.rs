@@ -124,6 +124,30 @@ async fn a_session_leaves_the_warnings_about_health_and_quorum_to_its_agent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_some_members_cannot_reach_warns_once_of_its_address() {
+    let cut_twice = async {
+        let cluster = Cluster::start(4).await;
+        for _ in 0..2 {
+            cluster.cut(["n0"], ["n3"]);
+            sleep(Duration::from_secs(30)).await;
+            cluster.heal();
+            sleep(Duration::from_secs(30)).await;
+        }
+        cluster
+    };
+    let lines = logged(Level::WARN, cut_twice).await;
+    let warnings = |node: &str| -> Vec<&str> {
+        let own = lines.iter().filter(|line| line["span"]["node"] == node);
+        let messages = own.filter_map(|line| line["message"].as_str());
+        messages.filter(|message| message.contains("--advertise")).collect()
+    };
+    assert_eq!(["n0", "n1", "n2", "n3"].map(|node| warnings(node).len()), [1, 0, 0, 1]);
+    for part in ["n3", "127.0.0.1:7946", "routes and firewalls"] {
+        assert!(warnings("n0")[0].contains(part), "{:?}", warnings("n0"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_of_the_doubt_adds_no_line() {
     let lines = logged(Level::DEBUG, stall(Detector::Observers)).await;
     let has_event = |name: &str| lines.iter().any(|line| line["event"] == name);

@@ -60,6 +60,8 @@ mod redis;
 mod released;
 #[cfg(feature = "release-tests")]
 mod rolling_upgrade;
+#[cfg(all(feature = "release-tests", target_os = "linux"))]
+mod routines;
 #[cfg(feature = "system-tests")]
 mod seed_recipe;
 #[cfg(feature = "system-tests")]

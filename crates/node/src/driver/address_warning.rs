@@ -15,6 +15,10 @@ use crate::shared::Shared;
 /// the previous address or process.
 const REPORT_PERIODS: u32 = 15;
 
+/// A member changes its report only every ten periods. So for this long after its return from a
+/// partition, its report may be outdated, and must not use up the only warning.
+const RETURN_PERIODS: u32 = 12;
+
 /// At most this many addresses are remembered, the latest ones.
 const ADDRESSES_MAX: usize = 16;
 
@@ -37,8 +41,12 @@ impl AddressWarning {
         }
 
         let members = shared.members();
-        let own = members.shared(engine.table().own_id());
-        if let Some(problem) = own.and_then(|own| of_own_address(own, &members)) {
+        let Some(own) = members.shared(engine.table().own_id()) else { return };
+        let mut reporters = own.unreachable_from().iter().filter_map(|id| engine.table().get(*id));
+        let return_time = engine.config().period * RETURN_PERIODS;
+        if reporters.any(|reporter| now.since(reporter.since) >= return_time)
+            && let Some(problem) = of_own_address(own, &members)
+        {
             problem.log(LogFields::default());
             self.warned.truncate(ADDRESSES_MAX - 1);
             self.warned.push_front(address);

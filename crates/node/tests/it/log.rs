@@ -148,6 +148,29 @@ async fn a_node_that_some_members_cannot_reach_warns_once_of_its_address() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_returns_from_a_partition_causes_no_warning_of_its_peers_addresses() {
+    let peers = ["n0", "n1", "n2", "n3"];
+    let cut_off = async {
+        let cluster = Cluster::start(5).await;
+        for round in 0..6 {
+            cluster.cut(["n4"], peers);
+            sleep(Duration::from_millis(25_000 + round * 170)).await;
+            // One link returns first, and carries the reports on the other peers.
+            cluster.heal();
+            cluster.cut(["n4"], &peers[1..]);
+            sleep(Duration::from_secs(3)).await;
+            cluster.heal();
+            sleep(Duration::from_secs(60)).await;
+        }
+        cluster
+    };
+    let lines = logged(Level::WARN, cut_off).await;
+    let of_peers = lines.iter().filter(|line| line["span"]["node"] != "n4");
+    let warnings = of_peers.filter(|line| line["message"].to_string().contains("--advertise"));
+    assert_eq!(Vec::from_iter(warnings), [&Value::Null; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_of_the_doubt_adds_no_line() {
     let lines = logged(Level::DEBUG, stall(Detector::Observers)).await;
     let has_event = |name: &str| lines.iter().any(|line| line["event"] == name);

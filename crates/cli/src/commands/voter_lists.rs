@@ -28,8 +28,8 @@ pub(super) fn difference(answers: &Answers) -> Option<String> {
     });
     Some(format!(
         "the members have different voters, so both sides of a partition can have a quorum: {}. This is \
-         expected during a change of the voters; otherwise give all members the same voters, and restart \
-         the changed members one at a time",
+         expected during a change of the voters, unless they elect leaders (--arbiter); otherwise give all \
+         members the same voters, as the manual's page on routine operations says",
         Vec::from_iter(parts).join("; ")
     ))
 }

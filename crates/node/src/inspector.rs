@@ -52,6 +52,7 @@ pub struct Inspector {
     keys: StreamKeys,
     /// See [`Inspector::with_history`].
     history: Option<String>,
+    key_warning: Option<String>,
 }
 
 /// What a node has told an inspector.
@@ -146,12 +147,19 @@ impl Inspector {
         Box::pin(async move {
             let cluster = settings.cluster.clone();
             let ticket = settings.keys.ticket(&cluster)?;
-            let keys = settings.keys.list(ticket).await?.unwrap_or_else(KeyList::plain);
+            let (keys, key_warning) = settings.keys.list_with_warning(ticket).await?;
+            let keys = keys.unwrap_or_else(KeyList::plain);
             let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
             // The id matters only for datagrams, and an inspector sends none.
             let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
-            Ok(Inspector { cluster, keys, history: None })
+            Ok(Inspector { cluster, keys, history: None, key_warning })
         })
+    }
+
+    /// The warning about an item that a comment in the list of keys hides.
+    #[doc(hidden)]
+    pub fn key_warning(&self) -> Option<&str> {
+        self.key_warning.as_deref()
     }
 
     /// An inspector that also asks for a node's history of one member, or of all members.

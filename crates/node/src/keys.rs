@@ -19,7 +19,10 @@
 //! # }
 //! ```
 
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 pub use headcount_seal::{Key, KeyError, KeyList, KeyListError, Ticket, TicketError};
@@ -38,6 +41,10 @@ const FILE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A key file is at most this large.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
+
+/// The hashes of the key lists whose warning has been logged. The set belongs to the process,
+/// because an agent and each of its sessions read the same list, and read a file again and again.
+static WARNED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
 
 /// Draws a new key from the random number generator of the operating system.
 ///
@@ -101,24 +108,30 @@ impl KeySettings {
     /// # Errors
     /// The keys are invalid, or the file cannot be read.
     pub(crate) async fn list(&self, ticket: Option<Ticket>) -> Result<Option<KeyList>, NodeError> {
-        let keys = if let Some(path) = &self.file {
+        self.list_with_warning(ticket).await.map(|(keys, _)| keys)
+    }
+
+    /// As [`KeySettings::list`], with the warning about comments, for a caller that has no log.
+    pub(crate) async fn list_with_warning(
+        &self,
+        ticket: Option<Ticket>,
+    ) -> Result<(Option<KeyList>, Option<String>), NodeError> {
+        let parsed = if let Some(path) = &self.file {
             Some(read(path).await?)
         } else if let Some(Secret(text)) = &self.keys {
-            Some(
-                text.parse()
-                    .map_err(|error: KeyListError| secret("key list", error.to_string()))?,
-            )
+            Some(parse(text).map_err(|error| secret("key list", error.to_string()))?)
         } else {
-            ticket.map(|ticket| ticket.keys)
+            ticket.map(|ticket| (ticket.keys, None))
         };
+        let (keys, warning) = parsed.unzip();
         match keys {
             Some(_) if self.plain => {
                 let problem = "excludes the setting `plain`; remove one of the two, or, to accept both \
                                while the cluster changes, add the line `plain` to the keys";
                 Err(secret("ticket or key", problem.to_owned()))
             }
-            None if self.plain => Ok(Some(KeyList::plain())),
-            keys => Ok(keys),
+            None if self.plain => Ok((Some(KeyList::plain()), None)),
+            keys => Ok((keys, warning.flatten())),
         }
     }
 }
@@ -127,17 +140,33 @@ fn secret(field: &'static str, problem: String) -> NodeError {
     NodeError::Secret { field, problem }
 }
 
+/// Parses a list of keys, and logs its warning once.
+fn parse(text: &str) -> Result<(KeyList, Option<String>), KeyListError> {
+    let (keys, warning) = KeyList::parse_with_warning(text)?;
+    if let Some(warning) = &warning {
+        let mut hasher = DefaultHasher::new();
+        // A dry run has no log, and must not use up the warning.
+        (text, tracing::enabled!(tracing::Level::WARN)).hash(&mut hasher);
+        let is_new = WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(hasher.finish());
+        if is_new {
+            // Not a `Problem`: the comment may be intended.
+            tracing::event!(tracing::Level::WARN, "{warning}");
+        }
+    }
+    Ok((keys, warning))
+}
+
 /// Reads a key file.
 ///
 /// # Errors
 /// The file cannot be read or is invalid. The error names the file and the line, never a key.
-pub(crate) async fn read(path: &Path) -> Result<KeyList, NodeError> {
+async fn read(path: &Path) -> Result<(KeyList, Option<String>), NodeError> {
     let problem = |problem: String| NodeError::setting("key_file", path.display(), problem);
     let file = path.to_owned();
     let read = spawn_blocking(move || text::read(&file, FILE_BYTES_MAX)).await;
     let text = read.unwrap_or_else(|error| Err(error.into()));
     let text = text.map_err(|error| problem(format!("cannot be read: {error}")))?;
-    text.parse().map_err(|error: KeyListError| problem(error.to_string()))
+    parse(&text).map_err(|error| problem(error.to_string()))
 }
 
 /// Reads the key file again and again, and tells the driver of keys other than `current`. Ends with
@@ -152,8 +181,8 @@ pub(crate) async fn watch(
         tokio::time::sleep(FILE_INTERVAL).await;
         let Some(commands) = commands.upgrade() else { return };
         let problem = match read(&path).await {
-            Ok(keys) if keys == current => None,
-            Ok(keys) => {
+            Ok((keys, _)) if keys == current => None,
+            Ok((keys, _)) => {
                 current.clone_from(&keys);
                 // Fails only if the driver has ended.
                 let _ = commands.send(Command::SetKeys(keys)).await;

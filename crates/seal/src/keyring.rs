@@ -7,6 +7,7 @@ use headcount_wire::ClusterId;
 use hkdf::Hkdf;
 use sha2::Sha256;
 
+use crate::comment::{self, PADDING};
 use crate::key::{Key, KeyError};
 
 /// The grace period in which a removed key still decrypts datagrams from known processes. It gives
@@ -23,7 +24,9 @@ const KEYS_MAX: usize = KeyIds::MAX - 1;
 /// - `plain` makes the node accept unencrypted traffic as well.
 /// - `revoked 3f` ends the grace period of the removed key with the id `3f`. A key that is still
 ///   listed stays valid.
-/// - `#` starts a comment.
+/// - `#` starts a comment. After `KEY # id`, where the id is that key's, another key counts if it
+///   follows directly or after a comma without spaces. If such keys would make the list invalid,
+///   they are all ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyList {
     /// The encryption keys. The preferred key comes first.
@@ -110,12 +113,52 @@ impl FromStr for KeyList {
     type Err = KeyListError;
 
     fn from_str(text: &str) -> Result<KeyList, KeyListError> {
+        KeyList::parse_with_warning(text).map(|(list, _)| list)
+    }
+}
+
+impl KeyList {
+    /// Parses a list, and also returns a warning if a comment hides an item. The warning contains
+    /// no key.
+    ///
+    /// # Errors
+    /// The text is no valid list, whatever its comments hold.
+    #[doc(hidden)]
+    pub fn parse_with_warning(text: &str) -> Result<(KeyList, Option<String>), KeyListError> {
+        let (list, refusal) = match KeyList::parse(text, true) {
+            Ok(list) => (list, None),
+            // A key in a comment never makes a list invalid.
+            Err(error) => (KeyList::parse(text, false)?, Some(error)),
+        };
+
+        let hides_item = |line: &str| {
+            let is_commented_out = comment::split(line).0.trim_matches(PADDING).is_empty();
+            let (joined, rest) = comment::joined_keys(line);
+            (refusal.is_some() && !joined.is_empty())
+                || (!is_commented_out && comment::has_item(rest))
+        };
+        let lines = text.lines().zip(1_usize..).filter(|(line, _)| hides_item(line));
+        let lines = Vec::from_iter(lines.map(|(_, number)| format!("line {number}")));
+        let remedy = match &refusal {
+            Some(error) => format!("with the keys in its comments, the list {error}"),
+            None => "write it before the `#`, or on a line of its own".to_owned(),
+        };
+        let warning = (!lines.is_empty()).then(|| {
+            format!(
+                "the list of keys has a key, `plain` or `revoked` in a comment on {}, which is \
+                 ignored; {remedy}",
+                lines.join(" and ")
+            )
+        });
+        Ok((list, warning))
+    }
+
+    fn parse(text: &str, takes_joined_keys: bool) -> Result<KeyList, KeyListError> {
         let mut list = KeyList::default();
         for (number, line) in text.lines().enumerate() {
-            let line = line.split('#').next().unwrap_or_default();
+            let (items, _) = comment::split(line);
             let number = number + 1;
-            // `docker --env-file` and similar tools do not strip quotes as a shell does.
-            let items = line.split(',').map(|item| item.trim_matches([' ', '\t', '\r', '"', '\'']));
+            let items = items.split(',').map(|item| item.trim_matches(PADDING));
             for item in items.filter(|item| !item.is_empty()) {
                 if item.eq_ignore_ascii_case("plain") {
                     list.plain = true;
@@ -128,6 +171,9 @@ impl FromStr for KeyList {
                     let problem = |problem| KeyListError::Line { line: number, problem };
                     list.keys.push(item.parse().map_err(problem)?);
                 }
+            }
+            if takes_joined_keys {
+                list.keys.extend(comment::joined_keys(line).0);
             }
         }
         list.check()

@@ -19,6 +19,7 @@
 //! It is a layer around the engine, so that a review covers one small crate, and a transport that
 //! encrypts can leave it out.
 
+mod comment;
 mod datagram;
 mod key;
 mod keyring;

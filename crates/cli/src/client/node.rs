@@ -82,6 +82,9 @@ impl NodeArgs {
         let settings = self.settings()?;
         let initial =
             inspector(settings.as_ref().unwrap_or(&Node::builder(DEFAULT_CLUSTER))).await?;
+        if let Some(warning) = initial.key_warning() {
+            remark(&format!("warning: {warning}"));
+        }
         let settled = settings.map_or_else(OnceLock::new, |_| initial.clone().into());
         Ok(Some(NodeClient { initial, settled, address, flags: self.flags() }))
     }

@@ -177,7 +177,12 @@ fn read(path: &Path) -> Result<KeyList, Failure> {
     let problem = |problem: String| Failure::input(path.display(), problem);
     let text = text::read(path, FILE_BYTES_MAX);
     let text = text.map_err(|error| problem(format!("cannot be read: {error}")))?;
-    text.parse().map_err(|error: keys::KeyListError| problem(error.to_string()))
+    let parsed = KeyList::parse_with_warning(&text);
+    let (keys, warning) = parsed.map_err(|error| problem(error.to_string()))?;
+    if let Some(warning) = warning {
+        output::note(&format!("warning: {warning}"));
+    }
+    Ok(keys)
 }
 
 fn new_key() -> Result<keys::Key, Failure> {

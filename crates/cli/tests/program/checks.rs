@@ -359,6 +359,20 @@ fn a_drain_that_cannot_persist_is_refused() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn the_memory_of_a_check_does_not_grow_with_the_number_of_checks() {
+    let service = Service::start(OK);
+    let path = "x".repeat(2_000);
+    let urls = Vec::from_iter((0..200).map(|number| format!("{}/{number}{path}", service.url())));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("check = {urls:?}")).unwrap();
+    let a = Agent::start("a", &["--config", file.path().to_str().unwrap()]);
+    // A copy of all 400 kB of URLs for each check would take at least 80 MB.
+    let memory_kib = a.usage().anonymous_kib;
+    assert!(memory_kib < 60_000, "{memory_kib} KiB");
+}
+
 #[test]
 fn sighup_changes_the_checks() {
     let (good, bad) = (Service::start(OK), Service::start(BROKEN));

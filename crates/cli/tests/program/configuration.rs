@@ -1,8 +1,12 @@
 //! Where an agent's options come from, and what signals do.
 
 use std::fs;
+use std::io::Write;
+use std::process::Stdio;
 
-use headcount_tests::{Agent, assert_refused, eventually, headcount, headcount_with};
+use headcount_tests::{
+    Agent, Running, assert_refused, eventually, headcount, headcount_with, program_command, signal,
+};
 use serde_json::json;
 
 /// What a node says of itself.
@@ -160,6 +164,29 @@ fn sighup_says_that_a_changed_ticket_needs_a_restart() {
     let agent = Agent::start_with_variables(&[("HEADCOUNT_TICKET", ticket.trim())], "a", &[]);
     agent.signal("HUP");
     eventually("it says so", || agent.log().contains("a changed ticket needs a restart"));
+}
+
+#[test]
+fn sighup_does_not_end_an_agent_that_is_still_reading_its_ticket() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let pipe = folder.path().join("ticket");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
+    let seed = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let address = seed.local_addr().expect("bound").to_string();
+    let ticket = headcount(&["ticket", "--new", "--seed", &address]).stdout;
+    let mut command = program_command();
+    command.args(["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--socket", "off"]);
+    command.arg("--ticket-file").arg(&pipe).stdout(Stdio::null()).stderr(Stdio::piped());
+    let mut agent = Running(command.spawn().expect("the program runs"));
+
+    // A pipe opens for writing only when it has a reader.
+    let opening = std::thread::spawn(move || fs::OpenOptions::new().write(true).open(pipe));
+    eventually("the agent reads its ticket", || opening.is_finished());
+    let mut writer = opening.join().expect("no panic").expect("the pipe opens");
+    assert!(signal("HUP", agent.id()));
+    writer.write_all(ticket.as_bytes()).expect("the agent still reads");
+    drop(writer);
+    agent.says("SIGHUP: this agent has no --config");
 }
 
 #[test]

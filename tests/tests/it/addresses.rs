@@ -93,6 +93,84 @@ fn a_tcp_only_agent_follows_a_new_address() {
     });
 }
 
+/// The address that remains on a host whose VPN has closed.
+const WIRELESS: &str = "192.168.1.20";
+
+/// Starts an agent without seeds. Its host gets a second network, which has no other host and a
+/// less preferred default route. The interface `eth0` stands for a VPN.
+fn start_on_vpn(host: &Host, sockets: &TempDir) -> Agent {
+    host.shell(&format!(
+        "ip link add wifi type veth peer name far; ip link set wifi up; ip link set far up
+         ip address add {WIRELESS}/24 dev wifi; ip route add default via 192.168.1.1 metric 600"
+    ));
+    let agent = start_with_only(host, "c", sockets, &[]);
+    assert_eq!(agent.gossip, format!("{OLD}:7946"));
+    agent
+}
+
+/// Like [`start`], but without a default seed.
+fn start_with_only(host: &Host, name: &str, sockets: &TempDir, flags: &[&str]) -> Agent {
+    let mut command = host.command(program());
+    command.args(["agent", "--plain", "--name", name, "--period", "200ms", "--http", "off"]);
+    command.args(flags).arg("--socket").arg(sockets.path().join(name));
+    Agent::spawn(name, command)
+}
+
+fn close_vpn(host: &Host) {
+    host.shell(&format!("ip address delete {OLD}/24 dev eth0"));
+}
+
+fn open_vpn(host: &Host) {
+    host.shell(&format!("ip address add {OLD}/24 dev eth0; ip route add default via 10.99.0.254"));
+}
+
+fn await_alive(observer: &Agent, name: &str, ip: &str) {
+    eventually(&format!("{name} is alive at {ip}"), || {
+        observer.members().iter().any(|(member, status, address)| {
+            member == name && status == "alive" && address.starts_with(&format!("{ip}:"))
+        })
+    });
+}
+
+#[test]
+fn an_agent_with_a_loopback_member_leaves_a_closed_vpn_and_moves_back() {
+    check("an_agent_with_a_loopback_member_leaves_a_closed_vpn_and_moves_back", |net| {
+        let [remote, laptop] = net.hosts([("one", "10.99.0.1"), ("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let _agent = start_on_vpn(&laptop, &sockets);
+        let flags = ["--bind", ":7001", "--seed", "127.0.0.1:7946"];
+        let local = start_with_only(&laptop, "b", &sockets, &flags);
+        await_alive(&local, "c", OLD);
+
+        close_vpn(&laptop);
+        await_alive(&local, "c", WIRELESS);
+
+        open_vpn(&laptop);
+        let peer = start_with_only(&remote, "a", &sockets, &["--seed", OLD]);
+        await_alive(&peer, "c", OLD);
+    });
+}
+
+#[test]
+fn a_sole_agent_and_its_session_leave_a_closed_vpn_and_move_back() {
+    check("a_sole_agent_and_its_session_leave_a_closed_vpn_and_move_back", |net| {
+        let [remote, laptop] = net.hosts([("one", "10.99.0.1"), ("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let agent = start_on_vpn(&laptop, &sockets);
+        agent.put_session("job", &json!({"ttl": "10m"}));
+        await_alive(&agent, "job", OLD);
+
+        close_vpn(&laptop);
+        await_alive(&agent, "c", WIRELESS);
+        await_alive(&agent, "job", WIRELESS);
+
+        open_vpn(&laptop);
+        let peer = start_with_only(&remote, "a", &sockets, &["--seed", OLD]);
+        await_alive(&peer, "c", OLD);
+        await_alive(&peer, "job", OLD);
+    });
+}
+
 #[test]
 fn an_agent_that_starts_before_its_network_leaves_loopback() {
     check("an_agent_that_starts_before_its_network_leaves_loopback", |net| {

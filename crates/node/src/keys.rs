@@ -28,6 +28,8 @@ use std::time::Duration;
 pub use headcount_seal::{Key, KeyError, KeyList, KeyListError, Ticket, TicketError};
 pub use headcount_state::{KeyId, KeyIds};
 use tokio::sync::mpsc;
+use tracing::Dispatch;
+use tracing::subscriber::NoSubscriber;
 
 use crate::error::NodeError;
 use crate::problem::{Problem, ProblemKind, ProblemReporter};
@@ -146,7 +148,8 @@ fn parse(text: &str) -> Result<(KeyList, Option<String>), KeyListError> {
     if let Some(warning) = &warning {
         let mut hasher = DefaultHasher::new();
         // A dry run has no log, and must not use up the warning.
-        (text, tracing::enabled!(tracing::Level::WARN)).hash(&mut hasher);
+        let has_log = !tracing::dispatcher::get_default(Dispatch::is::<NoSubscriber>);
+        (text, has_log).hash(&mut hasher);
         let is_new = WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(hasher.finish());
         if is_new {
             // Not a `Problem`: the comment may be intended.

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use crate::local::descriptors::LowDescriptors;
 use crate::local::editor::Editor;
 use crate::output;
+use crate::show::terminal::Terminal;
 
 /// Interval between two checks for the foreground.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -114,7 +115,7 @@ impl Drop for Keyboard {
     fn drop(&mut self) {
         if is_foreground() {
             // These fail only if the terminal is gone.
-            let _ = output::raw("\r\x1b[K");
+            let _ = output::raw(if Terminal::now().can_redraw() { "\r\x1b[K" } else { "\r" });
             let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.settings);
         }
     }

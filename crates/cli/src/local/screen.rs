@@ -1,7 +1,6 @@
 //! The output of the demo. On a terminal, lines scroll above a table that is redrawn in place.
 //! Elsewhere, the output is plain lines with a table after each step.
 
-use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -32,7 +31,7 @@ impl Screen {
     pub(crate) fn new(silent: bool) -> Screen {
         let mode = match silent {
             true => Mode::Silent,
-            false if io::stdout().is_terminal() => Mode::Live,
+            false if Terminal::now().can_redraw() => Mode::Live,
             false => Mode::Lines,
         };
         Screen { mode, drawn_lines: 0, drawn_at: None }

@@ -55,12 +55,16 @@ impl Terminal {
         let (width, height) = size.map_or((DEFAULT_WIDTH, 24), |size| {
             (usize::from(size.ws_col), usize::from(size.ws_row))
         });
-        let variable = |name| std::env::var(name).unwrap_or_default();
         Terminal {
             width: width.max(WIDTH_MIN),
             height: Some(height),
-            colour: variable("NO_COLOR").is_empty() && variable("TERM") != "dumb",
+            colour: std::env::var("NO_COLOR").unwrap_or_default().is_empty() && !is_dumb(),
         }
+    }
+
+    /// Whether this is a terminal that understands cursor codes.
+    pub(crate) fn can_redraw(&self) -> bool {
+        self.height.is_some() && !is_dumb()
     }
 
     /// Colours a text, if the terminal shows colours.
@@ -119,6 +123,11 @@ impl Terminal {
         }
         lines
     }
+}
+
+/// Whether the terminal understands no escape codes.
+fn is_dumb() -> bool {
+    std::env::var_os("TERM").is_some_and(|name| name == "dumb")
 }
 
 /// Each character with the number of columns that it takes. Those of a colour code take none.

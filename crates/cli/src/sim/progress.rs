@@ -124,8 +124,7 @@ impl State {
 }
 
 fn display(state: &Mutex<State>, stopped: &mpsc::Receiver<()>) {
-    let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
-    let redraws = Terminal::of(&io::stderr()).height.is_some() && !is_dumb;
+    let redraws = Terminal::of(&io::stderr()).can_redraw();
     let begun = Instant::now();
     let interval = if redraws { DRAW_EVERY } else { LINE_EVERY };
     let mut has_drawn = false;

@@ -180,7 +180,9 @@ fn a_closed_standard_output_does_not_hide_a_failure() {
 fn on_a_terminal_the_demo_is_slower_and_redraws_its_table() {
     let command = format!("{} local --nodes 2 --steps converge", env!("CARGO_BIN_EXE_headcount"));
     // util-linux has the program, which runs a command on a terminal of its own.
-    let Ok(ended) = Command::new("script").args(["-qec", &command, "/dev/null"]).output() else {
+    let mut script = Command::new("script");
+    let Ok(ended) = script.args(["-qec", &command, "/dev/null"]).env("TERM", "xterm").output()
+    else {
         return headcount_tests::skip("script (apt install bsdutils)");
     };
     let text = String::from_utf8_lossy(&ended.stdout);

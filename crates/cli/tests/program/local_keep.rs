@@ -361,6 +361,18 @@ fn the_prompt_edits_and_runs_commands_and_survives_the_end_of_input() {
 
 #[cfg(feature = "system-tests")]
 #[test]
+fn the_prompt_sends_no_escape_codes_to_a_dumb_terminal() {
+    let job = format!("TERM=dumb {PROGRAM} local --nodes 1 --steps converge --fast --keep");
+    let Some(mut session) = Session::start(&format!("{job}; echo exit=$?")) else {
+        return headcount_tests::skip("script (apt install bsdutils)");
+    };
+    session.expect("", "local> ");
+    session.expect("quit\n", "exit=0");
+    assert!(!session.screen().contains('\x1b'), "{:?}", session.screen());
+}
+
+#[cfg(feature = "system-tests")]
+#[test]
 fn a_signal_at_the_prompt_ends_the_program_and_restores_the_terminal() {
     let job = format!("echo pid=$$; exec {PROGRAM} local --nodes 1 --steps converge --fast --keep");
     for name in ["INT", "TERM"] {

@@ -121,7 +121,7 @@ pub(crate) fn overview(found: &ViewWithVitals, terminal: &Terminal) -> String {
 
 /// Redraws the table on a terminal. Elsewhere, prints one table after the other.
 async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
-    let live = Terminal::now().height.is_some();
+    let live = Terminal::now().can_redraw();
     if live {
         output::raw(BEGIN)?;
     }
@@ -133,7 +133,8 @@ async fn watch(args: &Args, source: &Source) -> Result<(), Failure> {
                 Err(Failure::NoAnswer(problem)) => Terminal::now().wrap(&problem, 2),
                 Err(failure) => return Err(failure),
             };
-            output::raw(&frame(&picture, &Terminal::now()))?;
+            let terminal = if live { Terminal::now() } else { Terminal::PLAIN };
+            output::raw(&frame(&picture, &terminal))?;
             output::stop_if_closed()?;
             sleep(WATCH_EVERY).await;
         }

@@ -104,12 +104,31 @@ pub(crate) fn write(line: &[u8]) {
 }
 
 /// As [`write`], for the output of a user's handler or hook, from which the caller has removed the
-/// tickets.
+/// tickets. Escape codes are shown as text.
 pub(crate) fn write_output(bytes: &[u8]) {
+    let bytes = without_escape_codes(bytes);
     match QUEUE.get() {
-        Some(queue) => queue.push_entry(Entry::Output(bytes.to_vec())),
-        None => _ = io::stderr().write_all(bytes),
+        Some(queue) => queue.push_entry(Entry::Output(bytes)),
+        None => _ = io::stderr().write_all(&bytes),
     }
+}
+
+/// Escapes the characters that begin an escape code: ESC and the C1 controls. All other bytes stay,
+/// because the output need not be UTF-8, and a piece of it may end within a character.
+fn without_escape_codes(bytes: &[u8]) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\x1b' | '\u{80}'..='\u{9f}' => {
+                    escaped.extend(character.escape_default().to_string().bytes());
+                }
+                _ => escaped.extend(character.encode_utf8(&mut [0; 4]).bytes()),
+            }
+        }
+        escaped.extend(chunk.invalid());
+    }
+    escaped
 }
 
 /// Waits up to [`FLUSH_DEADLINE`] until all lines are written. Call it before the process exits.
@@ -202,6 +221,13 @@ mod tests {
         let text = String::from_utf8(out).expect("text");
         assert!(text.starts_with("one\n2 log lines dropped"), "{text}");
         assert!(text.ends_with("two\n"), "{text}");
+    }
+
+    #[test]
+    fn the_output_of_a_command_loses_only_its_escape_codes() {
+        assert_eq!(without_escape_codes(b"\x1b[31ma\xc2\x9b0m"), br"\u{1b}[31ma\u{9b}0m");
+        let other = b"50 %\r\t\xff\x00\xe2\x82\xac\n\xe2\x82";
+        assert_eq!(without_escape_codes(other), other);
     }
 
     #[test]

@@ -320,5 +320,6 @@ fn program() -> io::Result<PathBuf> {
 
 fn say(group: &str, text: &str) {
     let time = humantime::format_rfc3339_millis(SystemTime::now());
-    output::note(&format!("{time} {group}: {text}"));
+    // The text may quote a hook.
+    output::note(&format!("{time} {group}: {}", output::escaped(text.as_bytes())));
 }

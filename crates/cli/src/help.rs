@@ -72,7 +72,8 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
     if !error.use_stderr() {
         return crate::finish(output::line(&text));
     }
-    output::note(&text);
+    let message = headcount::text::redact(plain.trim_start_matches("error: ").trim_end());
+    output::note(&crate::agent::json_error(&message).unwrap_or(text));
     crate::log_queue::flush();
     ExitCode::from(2)
 }

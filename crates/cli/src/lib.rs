@@ -206,7 +206,8 @@ pub fn finish(result: Result<(), Failure>) -> ExitCode {
                 // Wrapping could split a secret, which would then go unnoticed.
                 let message = headcount::text::redact(message);
                 let message = help::with_typed_flag(&message, std::env::args_os());
-                output::note(&terminal.wrap(&format!("error: {message}"), 2));
+                let as_text = || terminal.wrap(&format!("error: {message}"), 2);
+                output::note(&agent::json_error(&message).unwrap_or_else(as_text));
             }
             failure.exit_code()
         }

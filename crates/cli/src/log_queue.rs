@@ -22,6 +22,7 @@ const LINES_MAX: usize = 1_024;
 const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
 
 static QUEUE: OnceLock<Queue> = OnceLock::new();
+static FORMAT: OnceLock<Format> = OnceLock::new();
 
 /// How a line looks.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -91,7 +92,13 @@ pub(crate) fn start(format: Format) -> Result<(), Failure> {
         .spawn(move || write_all(&mut entries, &dropped, format, io::stderr()))
         .map_err(|error| Failure::input("log", error))?;
     QUEUE.get_or_init(|| queue);
+    FORMAT.get_or_init(|| format);
     Ok(())
+}
+
+/// The format of the log. `None` before [`start`].
+pub(crate) fn format() -> Option<Format> {
+    FORMAT.get().copied()
 }
 
 /// Writes to the standard error, through the queue if the process has one. A closed standard error

@@ -36,6 +36,11 @@ impl Terminal {
         self.screen.write_all(text.as_bytes()).expect("it reads");
     }
 
+    /// Sends the signal of Ctrl-C.
+    pub(crate) fn interrupt(&self) {
+        assert!(signal("INT", self.program.id()));
+    }
+
     /// Reads until the program shows `text`, or until it ends.
     pub(crate) fn read_until(&mut self, text: &str) -> String {
         let (mut shown, mut bytes) = (Vec::new(), [0; 4_096]);

@@ -5,9 +5,13 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use headcount::text;
 use serde::Serialize;
 
 use crate::failure::Failure;
+
+/// Room for over a million runs.
+const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// A scenario and a seed.
 type Run = (String, u64);
@@ -37,7 +41,7 @@ impl Comparison {
     /// Compares `hashes` with those recorded in `file`, or records them if there is no such file.
     pub(super) fn with(file: &Path, hashes: &BTreeMap<Run, String>) -> Result<Comparison, Failure> {
         let problem = |what, error| Failure::input(file.display(), format!("{what}: {error}"));
-        match fs::read_to_string(file) {
+        match text::read(file, FILE_BYTES_MAX) {
             Ok(text) => {
                 let recorded = parse(&text).map_err(|line| {
                     let fix =
@@ -137,6 +141,17 @@ mod tests {
         assert!(comparison.starts_with("0 of 2 trace hashes equal"), "{comparison}");
         assert!(comparison.contains("calm seed 2: cc, recorded bb\n"), "{comparison}");
         assert!(comparison.contains("new seed 1: dd, recorded none\n"), "{comparison}");
+    }
+
+    #[test]
+    fn a_large_file_is_read_and_a_huge_one_is_refused() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, format!("calm 1 aa{}", " ".repeat(2 << 20))).expect("written");
+        let runs = hashes(&[("calm", 1, "aa")]);
+        assert_eq!(Comparison::with(file.path(), &runs).expect("read").differ(), 0);
+        file.as_file().set_len(FILE_BYTES_MAX + 1).expect("a sparse file");
+        let error = Comparison::with(file.path(), &runs).expect_err("too large");
+        assert!(error.message().is_some_and(|text| text.contains("more than")), "{error:?}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use headcount::config::{Detector, Exchange, GossipMode};
 use headcount::text;
 
 /// A ticket is much shorter than this.
-const TICKET_BYTES_MAX: u64 = 16 * 1024;
+pub(crate) const TICKET_BYTES_MAX: u64 = 16 * 1024;
 
 const OBSERVE_PORT: u16 = 7948;
 

@@ -14,6 +14,7 @@ use std::{process, thread};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+pub use crate::discovery::advertise::is_local;
 use crate::task::BoxedCall;
 
 /// The resolver normally gives up first. glibc waits 5 s for each silent name server, in each
@@ -54,6 +55,20 @@ pub fn port_as_host(seed: &str) -> Option<(String, String)> {
     let port = host.parse::<u16>().ok().filter(|port| *port != 0)?;
     let remedy = format!("write host:port, or 127.0.0.1:{port} for this host");
     Some((format!("{host:?} is only a number"), remedy))
+}
+
+/// A warning for a seed, given as `host:port`, whose IPv4 address has leading zeros. Such a seed is
+/// accepted, because it may lead to the intended host.
+pub fn octal_warning(seed: &str) -> Option<String> {
+    let (host, _) = seed.rsplit_once(':')?;
+    let is_numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let is_padded = host.split('.').any(|number| number.len() > 1 && number.starts_with('0'));
+    (is_numeric && is_padded).then(|| {
+        format!(
+            "the seed {seed:?} has a number with a leading zero, which is read as octal (010 is 8); \
+             remove the leading zeros"
+        )
+    })
 }
 
 /// The address to use instead of a loopback address of `host`: one of `found` that this host has
@@ -187,6 +202,16 @@ mod tests {
         let found = lookup("localhost:7").await.expect("it resolves");
         assert!(!found.is_empty());
         assert!(found.iter().all(|it| it.ip().is_loopback() && it.port() == 7), "{found:?}");
+    }
+
+    #[test]
+    fn only_leading_zeros_in_an_ipv4_address_are_octal() {
+        for seed in ["010.0.0.5:7946", "192.168.001.020:7946", "0177.1:7946"] {
+            assert!(octal_warning(seed).is_some_and(|text| text.contains(seed)), "{seed}");
+        }
+        for seed in ["10.0.0.100:7946", "0:7946", "10.0.0.5:07946", "01.example:1", "[::01]:1"] {
+            assert_eq!(octal_warning(seed), None, "{seed}");
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::show::format::list_some;
 use crate::show::summary::distrust;
 use crate::show::table;
 use crate::show::terminal::Terminal;
-use crate::{input, output};
+use crate::{input, mistakes, output};
 
 /// A key file is at most this large.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
@@ -114,9 +114,11 @@ pub(crate) fn ticket(args: TicketArgs) -> Result<(), Failure> {
     };
 
     let seeds = if seed.is_empty() { earlier.seeds } else { seed };
+    mistakes::warn_about_seeds(&seeds);
     let first = seeds.first().cloned();
     let ticket = Ticket { cluster: cluster.unwrap_or(earlier.cluster), seeds, keys }.to_text();
     output::line(&ticket)?;
+    mistakes::warn_about_ticket(&ticket);
 
     let Some(first) = first else {
         output::note(

@@ -232,7 +232,7 @@ pub(crate) fn usable_source(bound: SocketAddr, to: SocketAddr) -> Option<IpAddr>
 }
 
 /// Whether a seed's text shows that it is on this host.
-pub(crate) fn is_local(seed: &str) -> bool {
+pub fn is_local(seed: &str) -> bool {
     let literal =
         seed.parse::<SocketAddr>().is_ok_and(|seed| seed.ip().to_canonical().is_loopback());
     literal || seed.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use headcount::Node;
+use headcount::{Node, NodeError};
 
 use crate::agent::options::{Configuration, Options};
 use crate::agent::{arbiter, not_started, socket};
@@ -32,7 +32,13 @@ impl Configuration {
         }
         next.read_ticket()?;
         next.check_seeds()?;
-        let (name, address) = next.clone().builder().dry_run().await.map_err(not_started)?;
+        let checked = next.clone().builder().dry_run().await;
+        if let Err(NodeError::NoKey { address }) = checked
+            && let Some(cause) = next.remote_seed(address).await
+        {
+            return Err(Failure::Input(cause));
+        }
+        let (name, address) = checked.map_err(not_started)?;
         let _ = arbiter::voters_of(&next, name.as_str(), address)?;
         check_owner(&self.options(), &next, name.as_str(), node)
     }

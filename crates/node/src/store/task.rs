@@ -97,6 +97,10 @@ impl StoreTask {
             let has_caught_up = self.store.lock().has_caught_up();
             if !has_caught_up && self.shared.is_ready() {
                 self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
+            } else if has_caught_up && !self.store.is_provisional() {
+                // A later join restarts the catch-up just before it publishes the new members. The
+                // node must not count as alone in that moment.
+                ready_since = None;
             }
 
             // An isolated node reports that as its problem, and cannot know whether any keys

@@ -66,6 +66,19 @@ fn a_member_drains_and_changes_its_tags() {
 }
 
 #[test]
+fn join_says_that_the_attempt_with_a_silent_seed_goes_on() {
+    // At the default period, an attempt lasts longer than the command waits.
+    let agent = Agent::start_with("a", &[], &[]);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let seed = silent.local_addr().unwrap().to_string();
+    let ended = headcount(&["join", &seed, "127.0.0.1:1", "--agent", &agent.http]);
+    assert_eq!(ended.code, Some(1), "{}", ended.stderr);
+    let going_on = ended.stdout.lines().filter(|line| line.contains("the attempt goes on"));
+    let seeds: Vec<&str> = going_on.filter_map(|line| line.split(": ").next()).collect();
+    assert_eq!(seeds, [seed], "{}", ended.stdout);
+}
+
+#[test]
 fn an_agent_joins_through_other_seeds() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--seed", "127.0.0.1:1"]);

@@ -44,7 +44,7 @@ fn view(encoder: &mut DescriptorEncoder<'_>, listing: &Listing) -> fmt::Result {
     gauge(encoder, "members_serving", help, serving)?;
 
     let count = |matches: fn(&Member) -> bool| members.live().filter(|m| matches(m)).count();
-    let help = "Members that returned after a failure and get no work yet";
+    let help = "Members that returned after a failure and are not serving yet";
     gauge(encoder, "members_recovering", help, count(Member::is_recovering))?;
     let help = "Live members that this node cannot reach";
     gauge(encoder, "members_unreachable", help, count(Member::is_unreachable))?;

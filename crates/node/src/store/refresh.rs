@@ -23,7 +23,8 @@ impl Store {
     /// The barrier is not a lock, and does not cover shared maps. It skips failed members, although
     /// they may still be writing behind a network partition.
     ///
-    /// This method opens a connection to each live member. Cancel safe.
+    /// This method opens a connection to each live member. Call it within a tokio runtime. Cancel
+    /// safe.
     pub async fn refresh(&self, deadline: Duration) -> Vec<Name> {
         self.refresh_boxed(deadline).await
     }

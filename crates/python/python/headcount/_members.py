@@ -56,7 +56,7 @@ class Member:
         tags: What it says about itself.
         zone: Its failure zone, or "".
         generation: Grows when it restarts, or returns after it was declared failed.
-        is_recovering: It is back after a failure, and gets no work yet.
+        is_recovering: It is back after a failure, and is not serving yet. It does own keys.
         is_unreachable: It is live, but this node cannot reach it.
         is_proven_dead: It has failed, and fast crash detection has proven that its process has ended.
     """

@@ -60,6 +60,7 @@ class Node(BaseNode):
 
         Running handlers may finish within that time. It goes on if it is cancelled. It also stops a node that is still
         starting, and does nothing to a stopped one. Afterwards, writes to the store raise `NotRunningError`.
+        If all peers are dead, but not yet declared failed, it waits for the whole `timeout`.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):

@@ -76,7 +76,7 @@ class Node(BaseNode):
         """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
         Running handlers may finish within that time. It also stops a node that is still starting, and does nothing to a
-        stopped one.
+        stopped one. If all peers are dead, but not yet declared failed, it waits for the whole `timeout`.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):

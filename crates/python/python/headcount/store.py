@@ -1,7 +1,7 @@
 """Keys, shared maps and messages, which `Node.store` gives access to.
 
-Reads and writes never wait: every node has a copy in memory, and gossip spreads the changes. Values are bytes; a
-`str` is written as UTF-8. A write that exceeds a limit raises `LimitError`.
+Reads and writes never wait for the network: every node has a copy in memory, and gossip spreads the changes. Values
+are bytes; a `str` is written as UTF-8. A write that exceeds a limit raises `LimitError`.
 
 A node starts with an empty copy, so call `complete` before you rely on the absence of a key. Only `setdefault` on a
 blocking node waits by itself.

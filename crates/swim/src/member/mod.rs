@@ -163,7 +163,7 @@ impl Member {
 
     /// The time at which the member's recovery wait ends, on this node's clock. `None` if the
     /// member is not waiting. The wait keeps work away from a member that has just rejoined and
-    /// might fail again.
+    /// might fail again: [`Member::is_serving`] is false. An assignment still gives the member keys.
     ///
     /// If the member rejoins without restarting, the wait equals the failure detection time. If the
     /// member has crashed and restarted twice within ten minutes, the wait is at least 30 s. A

@@ -51,3 +51,17 @@ fn a_list_is_answered_although_its_client_has_closed_its_sending_side() {
         assert!(answer(reader).ends_with("[]"), "{path}");
     }
 }
+
+#[test]
+fn a_list_of_many_pieces_is_complete_although_its_client_has_closed_its_sending_side() {
+    let a = Agent::start("a", &[]);
+    for number in 0..20 {
+        assert_eq!(a.send("PUT", &format!("/v1/maps/m/{number}"), &"x".repeat(20_000)).0, 204);
+    }
+    for _ in 0..10 {
+        let reader = send(&a, "GET /v1/maps/m");
+        reader.shutdown(Shutdown::Write).expect("connected");
+        let text = answer(reader);
+        assert!(text.ends_with("]\r\n0\r\n\r\n"), "only {} bytes", text.len());
+    }
+}

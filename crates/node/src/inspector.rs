@@ -35,8 +35,8 @@ use crate::view::details::{BanDocument, Details};
 pub use crate::view::doubt::DoubtView;
 pub use crate::view::history::{FailureDocument, HistoryDocument};
 pub use crate::view::vitals::VitalsView;
-pub use crate::view::voters::VotersView;
 use crate::view::{HealthView, QuorumView, RemoteDocument, View};
+pub use crate::voters::VotersView;
 
 /// An inspector has no clock. Ages count back from this time, which is later than any of them is
 /// long.

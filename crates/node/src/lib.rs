@@ -134,6 +134,7 @@ pub mod testing;
 pub mod text;
 pub mod transport;
 pub mod view;
+mod voters;
 
 pub use builder::Builder;
 #[doc(no_inline)]

@@ -14,7 +14,6 @@ use std::{process, thread};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-pub use crate::discovery::advertise::is_local;
 use crate::task::BoxedCall;
 
 /// The resolver normally gives up first. glibc waits 5 s for each silent name server, in each
@@ -55,6 +54,13 @@ pub fn port_as_host(seed: &str) -> Option<(String, String)> {
     let port = host.parse::<u16>().ok().filter(|port| *port != 0)?;
     let remedy = format!("write host:port, or 127.0.0.1:{port} for this host");
     Some((format!("{host:?} is only a number"), remedy))
+}
+
+/// Whether a seed's text shows that it is on this host.
+pub fn is_local(seed: &str) -> bool {
+    let literal =
+        seed.parse::<SocketAddr>().is_ok_and(|seed| seed.ip().to_canonical().is_loopback());
+    literal || seed.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
 }
 
 /// A warning for a seed, given as `host:port`, whose IPv4 address has leading zeros. Such a seed is

@@ -37,9 +37,9 @@ crates/node/src
     discovery rpc
     shared
     problem
-    listing presence quorum random transport
+    listing note presence quorum random transport
     error lookup
-    clock doubt files stats task text
+    clock doubt files stats task text voters
 
 crates/node/src/rpc
     client
@@ -69,7 +69,7 @@ crates/arbiter/src
     elections
     published start
     voter
-    client hand_over members progress
+    client hand_over lost_logs members progress
     lag leader
     shared
     running
@@ -83,7 +83,7 @@ crates/arbiter/src
 crates/cli/src
     help local ui
     agent commands lead messaging report sim watch
-    client filter runner
+    client filter mistakes runner
     show
     assessment
     api

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::discovery::interfaces;
 use crate::discovery::seeds::resolve;
 use crate::error::NodeError;
-use crate::lookup::{beyond_loopback, lookup};
+use crate::lookup::{beyond_loopback, is_local, lookup};
 use crate::problem::{Problem, ProblemKind};
 use crate::text::{self, Address, Advertised, Network};
 
@@ -229,13 +229,6 @@ pub(crate) fn usable_source(bound: SocketAddr, to: SocketAddr) -> Option<IpAddr>
     socket.connect(to).ok()?;
     let source = socket.local_addr().ok()?.ip();
     (!source.is_unspecified() && (bound.is_ipv6() || source.is_ipv4())).then_some(source)
-}
-
-/// Whether a seed's text shows that it is on this host.
-pub fn is_local(seed: &str) -> bool {
-    let literal =
-        seed.parse::<SocketAddr>().is_ok_and(|seed| seed.ip().to_canonical().is_loopback());
-    literal || seed.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
 }
 
 /// Addresses reserved for documentation (RFC 5737, RFC 3849). They lie behind the default route,

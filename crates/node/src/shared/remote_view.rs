@@ -14,7 +14,7 @@ use crate::listing::Listing;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
 use crate::text::escape_controls;
-use crate::view::voters::VotersView;
+use crate::voters::VotersView;
 
 /// Another member's view of the cluster, from [`Node::view_of`](crate::Node::view_of).
 #[derive(Clone, Debug)]

@@ -30,7 +30,7 @@ use crate::store::Store;
 use crate::streams::inspections::Inspections;
 use crate::transport::connection::{Connection, ConnectionError};
 use crate::transport::meter::SENDER_PATIENCE;
-use crate::view::voters::VotersView;
+use crate::voters::VotersView;
 
 /// At most this many requests are read at once. Their class is not known before that.
 const READING_MAX: usize = 160;

@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use super::history::HistoryDocument;
 use super::vitals::VitalsView;
-use super::voters::VotersView;
 use super::{HealthView, QuorumView, View};
 use crate::node::Node;
 use crate::problem::{Problem, ProblemKind};
 use crate::shared::remote_view;
 use crate::view::doubt::DoubtView;
+use crate::voters::VotersView;
 
 /// The JSON document in a reply to an inspector. It may only gain fields.
 #[derive(Debug, Serialize, Deserialize)]

@@ -21,7 +21,6 @@ mod quorum;
 mod remote;
 mod report;
 pub(crate) mod vitals;
-pub(crate) mod voters;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

@@ -149,7 +149,8 @@ impl fmt::Display for Report {
             let advice = if is_strict {
                 ""
             } else {
-                "; expect.no_running_member_fails = true accepts no excuse"
+                "; to fail the run even if a fault is the cause, set \
+                 expect.no_running_member_fails = true"
             };
             let count = metric("running_members_failed");
             let members = if count > 1.0 { "members were" } else { "member was" };

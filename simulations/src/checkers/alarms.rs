@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use headcount_state::Time;
 use headcount_swim::Event;
 
+use crate::checkers::wording::{moment, rounded};
 use crate::checkers::{Finding, Violations};
 use crate::scenario::Scenario;
-use crate::util::duration::show;
 
 #[derive(Debug)]
 pub(crate) struct Alarms {
@@ -47,7 +47,7 @@ impl Alarms {
             self.complete.extend((live >= self.nodes).then_some(node));
             self.formed = (self.complete.len() == self.nodes).then_some(now);
         } else if is_alarm(event) {
-            self.violations.add(|| format!("n{node} at {}: {event}", show(now.since(Time::ZERO))));
+            self.violations.add(|| format!("at {}, n{node} reported: {event}", moment(now)));
         }
     }
 
@@ -58,8 +58,9 @@ impl Alarms {
                 Finding::skipped("no_alarms", "the cluster had not formed before the first fault")
             }
             Some(formed) => {
-                let calm = show(self.until.since(formed));
-                self.violations.check("no_alarms", &format!("none in {calm} without a fault"))
+                let calm = rounded(self.until.since(formed));
+                let fine = format!("no suspicion or other alarm in the {calm} without a fault");
+                self.violations.check("no_alarms", "no alarm without a fault", &fine)
             }
         }
     }

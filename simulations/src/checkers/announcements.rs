@@ -12,6 +12,7 @@ use std::time::Duration;
 use headcount_state::{Life, Time};
 
 use crate::checkers::harm::Harms;
+use crate::checkers::wording::plural;
 use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 use crate::ground_truth::GroundTruth;
 use crate::record::{EventKind, ObservedEvent};
@@ -90,7 +91,7 @@ impl Announcements {
                 if last_ended.is_some_and(|it| (life, incarnation) <= (it.life, it.incarnation)) {
                     self.violations.add(|| {
                         text!(
-                            "{at}: ",
+                            "at {at}, ",
                             NodeId(observer),
                             " reports a process of ",
                             subject,
@@ -111,7 +112,7 @@ impl Announcements {
                     }
                     self.violations.add(|| {
                         text!(
-                            "{at}: ",
+                            "at {at}, ",
                             NodeId(observer),
                             " reports ",
                             subject,
@@ -145,10 +146,13 @@ impl Announcements {
         let returns = self.within_generation as f64;
         metrics.insert("recovered_within_generation".to_owned(), returns);
         let fine = match self.excused {
-            0 => "no dead member was announced".to_owned(),
-            excused => format!("{excused} announcements of dead members, all excused by faults"),
+            0 => "no dead member was reported as live".to_owned(),
+            excused => format!(
+                "{} of a dead member as live; a fault had delayed the news",
+                plural(excused, "report")
+            ),
         };
-        self.violations.check("no_dead_announced", &fine)
+        self.violations.check("no_dead_announced", "no dead member to be reported as live", &fine)
     }
 }
 

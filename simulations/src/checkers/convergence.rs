@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
+use crate::checkers::wording::{missed, moment, rounded};
 use crate::checkers::{ALL_EXCUSED, Finding, Metrics, NodeId, Text, ended_early, text};
 use crate::ground_truth::GroundTruth;
 use crate::util::duration::show;
@@ -157,36 +158,34 @@ impl Convergence {
             return Some(failed.clone());
         }
 
+        let expected = format!(
+            "expected equal views within {} of the last change to the cluster (at {})",
+            show(limit),
+            moment(calm)
+        );
         Some(match took {
             Some(took) if took <= limit => {
                 let scope = if truth.is_partitioned() { "within each side, " } else { "" };
-                Finding::new(
-                    name,
-                    true,
-                    format!(
-                        "{scope}{} after the last change; judged {judged} of {all} views",
-                        show(took)
-                    ),
-                )
-                .skipped_if(
-                    judged == 0,
-                    &format!("{ALL_EXCUSED}: all {all} running members are harmed or alone"),
-                )
+                let took = rounded(took);
+                let mut detail =
+                    format!("{scope}views were equal {took} after the last change to the cluster");
+                if judged < all {
+                    detail += &format!(
+                        "\ncompared {judged} of {all} views; the other nodes are impaired or alone"
+                    );
+                }
+                let why = format!("{ALL_EXCUSED}: all {all} running members are impaired or alone");
+                Finding::new(name, true, detail).skipped_if(judged == 0, &why)
             }
             Some(took) => {
-                let took = show(took);
-                let late = format!("took {took} after the last change at {calm}");
-                Finding::new(name, false, format!("{late}; the bound is {}", show(limit)))
+                let took = missed(took, limit);
+                Finding::new(name, false, format!("{expected}, but that took {took}"))
             }
             None => {
                 let problem = self.problem.clone().unwrap_or_else(|| "no view at all".into());
                 let early = ended_early(calm, limit, end);
-                let limit = show(limit);
-                let detail = text!(
-                    "not converged at the end ({end}), last change at {calm}: ",
-                    problem,
-                    "; the bound is {limit}{early}"
-                );
+                let end = moment(end);
+                let detail = text!("{expected}, but they still differ at {end}: ", problem, early);
                 Finding::new(name, false, detail)
             }
         })

@@ -39,16 +39,18 @@ impl Corruption {
         self.received += 1;
         if after.refused != before.refused + 1 {
             self.violations
-                .add(|| text!("{at}: ", NodeId(node), " did not refuse a corrupt datagram"));
+                .add(|| text!("at {at}, ", NodeId(node), " did not refuse a corrupt datagram"));
         } else if after.summary != before.summary {
-            self.violations.add(|| format!("{at}: a corrupt datagram changed what {node} holds"));
+            self.violations
+                .add(|| format!("at {at}, a corrupt datagram changed what {node} holds"));
         }
     }
 
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Option<Finding> {
         metrics.insert("corrupt_datagrams_received".to_owned(), self.received as f64);
         let fine = format!("{} corrupt datagrams, all refused", self.received);
-        (self.received > 0).then(|| self.violations.check("corruption_refused", &fine))
+        let expected = "every corrupt datagram to be refused";
+        (self.received > 0).then(|| self.violations.check("corruption_refused", expected, &fine))
     }
 }
 

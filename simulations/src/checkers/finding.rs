@@ -9,6 +9,8 @@ use crate::report::{Check, SKIPPED};
 pub(crate) struct Finding {
     pub(crate) name: String,
     pub(crate) pass: bool,
+    /// A failed check says what was expected and what happened. A passed check has one line, and
+    /// further lines only for reservations: a terminal shows those, but not the first line.
     pub(crate) detail: Text,
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
+use crate::checkers::wording::{missed, rounded};
 use crate::checkers::{Finding, Metrics, ended_early};
 use crate::ground_truth::GroundTruth;
 use crate::util::duration::show;
@@ -66,10 +67,13 @@ impl Idle {
         // The traffic is measured in the window that follows the limit.
         let limit = self.within.saturating_add(Duration::from_secs(WINDOW_SECS));
         let early = ended_early(Time::from_millis(calm * 1_000), limit, end);
-        let wanted =
-            format!("the bound is {}, plus {WINDOW_SECS}s to measure{early}", show(self.within));
+        let within = show(self.within);
+        let expected = format!("expected normal traffic within {within} of the last change");
         if calm > last || before == 0.0 {
-            let detail = format!("no idle window of 5s before the faults, or none after; {wanted}");
+            let detail = format!(
+                "{expected}, but the run lacks {WINDOW_SECS}s to measure the traffic before the \
+                 faults or after them{early}"
+            );
             return Finding::new(name, false, detail);
         }
 
@@ -81,17 +85,20 @@ impl Idle {
         metrics.insert("idle_bytes_per_node_s_after".to_owned(), after);
         let rates = format!("{after:.0} B/s per node at the end, {before:.0} before");
         if noisy == Some(last) {
-            return Finding::new(name, false, format!("not back: {rates}; {wanted}"));
+            let detail = format!("{expected}, but it stayed higher: {rates}{early}");
+            return Finding::new(name, false, detail);
         }
 
         // All the extra traffic of a window may lie in its first second.
         let took = Duration::from_secs(noisy.map_or(0, |from| from + 1 - calm));
         metrics.insert("idle_s".to_owned(), took.as_secs_f64());
-        let found = format!("{} after the last change; {rates}", show(took));
         if took <= self.within {
-            return Finding::new(name, true, found);
+            let took = rounded(took);
+            let detail = format!("traffic was normal {took} after the last change; {rates}");
+            return Finding::new(name, true, detail);
         }
-        Finding::new(name, false, format!("{found}; the bound is {}", show(self.within)))
+        let took = missed(took, self.within);
+        Finding::new(name, false, format!("{expected}, but that took {took}; {rates}"))
     }
 
     /// Bytes per second and sending node in `from..to`, in seconds.
@@ -125,7 +132,7 @@ mod tests {
     #[test]
     fn traffic_that_is_back_in_time_passes() {
         let (pass, detail) = check(10..28, 60);
-        assert!(pass && detail.starts_with("6s"), "{detail}");
+        assert!(pass && detail.starts_with("traffic was normal 6s after"), "{detail}");
         assert!(check(0..0, 60).0);
     }
 

@@ -41,7 +41,7 @@ impl Incarnations {
             self.violations.add(|| {
                 let (from, to) = (was.generation, life.generation);
                 let j = current.1;
-                text!("{at}: ", NodeId(node), " fell back from {from}/{i} to {to}/{j}")
+                text!("at {at}, ", NodeId(node), " fell back from {from}/{i} to {to}/{j}")
             });
         }
         self.largest[process] = Some(current.max(largest));
@@ -57,7 +57,7 @@ impl Incarnations {
                 let (held, i) = (version.0.generation, version.1);
                 let (largest, j) = (largest.0.generation, largest.1);
                 text!(
-                    "{at}: ",
+                    "at {at}, ",
                     NodeId(node),
                     " has {held}/{i} of ",
                     id,
@@ -68,7 +68,11 @@ impl Incarnations {
     }
 
     pub(crate) fn finish(&self) -> Finding {
-        self.violations.check("incarnations_owned", "only owners raised their incarnations")
+        self.violations.check(
+            "incarnations_owned",
+            "only a member itself to raise its incarnation, and never to lower it",
+            "only a member itself raised its incarnation",
+        )
     }
 }
 

@@ -88,7 +88,7 @@ impl Keys {
                 if !past.is_some_and(|(_, sums)| sums.contains(&sum)) {
                     self.invented.add(|| {
                         text!(
-                            "{now}: process {process} holds ",
+                            "at {now}, process {process} holds ",
                             describe_item(item),
                             " at {revision}, which never was"
                         )
@@ -97,7 +97,7 @@ impl Keys {
                 if revision < before {
                     self.reverted.add(|| {
                         text!(
-                            "{now}: process {process} holds ",
+                            "at {now}, process {process} holds ",
                             describe_item(item),
                             " at {revision} after {before}"
                         )
@@ -172,25 +172,26 @@ impl Keys {
         insert("changes_sent", self.copies as f64);
         insert("bytes_sent", self.bytes as f64);
 
+        let in_the_end = match difference {
+            Some(difference) => text!("expected equal keys in the end, but ", difference.clone()),
+            None => format!("{} members held the same keys in the end", self.judged).into(),
+        };
         let is_unused = self.past.0.is_empty();
         let unless_unused = |check: Finding| check.skipped_if(is_unused, "nothing was written");
         vec![
-            unless_unused(
-                self.invented.check("keys_are_real", "members held only what owners had written"),
-            ),
-            unless_unused(
-                self.reverted
-                    .check("keys_never_revert", "no member went back to an earlier revision"),
-            ),
-            Finding::new(
-                "keys_converged",
-                difference.is_none(),
-                difference.cloned().unwrap_or_else(|| {
-                    format!("{} members held the same in the end", self.judged).into()
-                }),
-            )
-            .skipped_if(!is_settled, "the run did not end with 5s of equal views and no writes")
-            .skipped_if(self.judged == 0, ALL_EXCUSED),
+            unless_unused(self.invented.check(
+                "keys_are_real",
+                "members to hold only what owners had written",
+                "members held only what owners had written",
+            )),
+            unless_unused(self.reverted.check(
+                "keys_never_revert",
+                "no member to go back to an earlier revision",
+                "no member went back to an earlier revision",
+            )),
+            Finding::new("keys_converged", difference.is_none(), in_the_end)
+                .skipped_if(!is_settled, "the run did not end with 5s of equal views and no writes")
+                .skipped_if(self.judged == 0, ALL_EXCUSED),
         ]
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use headcount_lead::Token;
 use headcount_state::Time;
 
+use crate::checkers::wording::rounded;
 use crate::checkers::{Finding, Metrics, Violations};
 use crate::scenario::Scenario;
 
@@ -53,10 +54,10 @@ impl Leaders {
         let (node, token) = own;
         if let Some((other, its)) = other {
             self.two
-                .add(|| format!("{now}: n{node} leads with token {token}, n{other} with {its}"));
+                .add(|| format!("at {now}, n{node} leads with token {token}, n{other} with {its}"));
         }
         if let Some(last) = self.last.filter(|last| *last > token) {
-            self.older.add(|| format!("{now}: n{node} leads with token {token} after {last}"));
+            self.older.add(|| format!("at {now}, n{node} leads with token {token} after {last}"));
         }
         self.changes += u64::from(self.last != Some(token));
         self.last = self.last.max(Some(token));
@@ -69,7 +70,8 @@ impl Leaders {
             self.vacant = None;
         } else if now.since(*self.vacant.get_or_insert(now)) > self.vacancy_max {
             self.vacant = Some(now);
-            self.absent.add(|| format!("{now}: nobody led for {:?}", self.vacancy_max));
+            self.absent
+                .add(|| format!("at {now}, nobody had led for {}", rounded(self.vacancy_max)));
         }
     }
 
@@ -77,13 +79,21 @@ impl Leaders {
         metrics.insert("leader_changes".to_owned(), self.changes as f64);
         [
             self.two
-                .check("one_leader", "no two members led at once")
+                .check("one_leader", "at most one leader", "no two members led at once")
                 .skipped_if(self.changes == 0, "nobody ever led"),
             self.older
-                .check("tokens_grow", "each leader had a larger token")
+                .check(
+                    "tokens_grow",
+                    "each leader to have a larger token",
+                    "each leader had a larger token",
+                )
                 .skipped_if(self.changes == 0, "nobody ever led"),
             self.absent
-                .check("leader_found", "a group without a leader soon had one")
+                .check(
+                    "leader_found",
+                    "a leader soon after the faults",
+                    "a group without a leader soon had one",
+                )
                 .skipped_if(!self.was_due, "nobody could lead after the faults"),
         ]
     }

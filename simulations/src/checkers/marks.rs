@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use headcount_state::MemberId;
 use headcount_wire::{Body, ClusterId, DatagramMessage, Frame, FrameMessage};
 
+use crate::checkers::wording::plural;
 use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::record::{EventKind, ObservedEvent};
 
@@ -34,7 +35,7 @@ impl Marks {
                 if self.remove(process, member) {
                     self.violations.add(|| {
                         text!(
-                            "{at}: ",
+                            "at {at}, ",
                             NodeId(observer),
                             " shows ",
                             member,
@@ -86,8 +87,10 @@ impl Marks {
 
     /// `None` if no member has become reachable again.
     pub(crate) fn finish(&self) -> Option<Finding> {
-        let fine = format!("{} times, always after the member's own ack", self.ended);
-        (self.ended > 0).then(|| self.violations.check("reachable_after_ack", &fine))
+        let expected = "an unreachable member to become reachable only after its own ack";
+        let times = plural(self.ended, "time");
+        let fine = format!("an unreachable member became reachable {times}, never without its ack");
+        (self.ended > 0).then(|| self.violations.check("reachable_after_ack", expected, &fine))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Checks the metric rules of a scenario: bounds of measurements.
 
+use crate::checkers::wording::three_digits;
 use crate::checkers::{Finding, Metrics};
 use crate::scenario::MetricRule;
 
@@ -24,7 +25,11 @@ fn check_rule(rule: &MetricRule, metrics: &Metrics) -> Finding {
         (None, None) => "anything".to_owned(),
     };
     let is_unmeasured = *value == 0.0 && ["fault_traffic", "fault_probes"].contains(&&*rule.name);
-    Finding::new(&check, (least..=most).contains(value), format!("{value}, expected {bounds}"))
+    let pass = (least..=most).contains(value);
+    // Rounding must not move the value to the other side of a bound.
+    let rounded = three_digits(*value);
+    let shown = if (least..=most).contains(&rounded) == pass { rounded } else { *value };
+    Finding::new(&check, pass, format!("{shown}, expected {bounds}"))
         .skipped_if(is_unmeasured, "no traffic during faults could be compared with idle traffic")
 }
 
@@ -43,6 +48,18 @@ mod tests {
         assert!(passes("probes", Some(7.0), Some(7.0)));
         assert!(passes("probes", Some(1.0), None));
         assert!(passes("probes", None, Some(8.0)));
+    }
+
+    #[test]
+    fn a_value_is_rounded_unless_that_contradicts_the_result() {
+        let metrics = Metrics::from([("took_s".to_owned(), 5.2309)]);
+        for (most, detail) in
+            [(5.0, "5.23, expected at most 5"), (5.23, "5.2309, expected at most 5.23")]
+        {
+            let rule =
+                MetricRule { name: "took_s".to_owned(), at_least: None, at_most: Some(most) };
+            assert_eq!(check_rule(&rule, &metrics).detail.unnamed(), detail);
+        }
     }
 
     #[test]

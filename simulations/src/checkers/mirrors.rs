@@ -74,7 +74,11 @@ impl Mirrors {
     }
 
     pub(crate) fn finish(&self) -> Finding {
-        self.violations.check("changes_reported", "events reported every change of a member")
+        self.violations.check(
+            "changes_reported",
+            "events to report every change of a member",
+            "events reported every change of a member",
+        )
     }
 }
 
@@ -90,7 +94,7 @@ impl Mirror {
                     return violations.add(|| {
                         let (listed, reported) = (describe(listed.as_ref()), describe(reported));
                         text!(
-                            "{now}: ",
+                            "at {now}, ",
                             NodeId(node),
                             " lists {listed}, but its events show {reported}"
                         )

@@ -21,7 +21,7 @@ impl Occupancy {
             }
             if len > bound {
                 self.violations
-                    .add(|| text!("{at}: ", NodeId(node), " has {len} {name}, over {bound}"));
+                    .add(|| text!("at {at}, ", NodeId(node), " has {len} {name}, over {bound}"));
             }
         }
     }
@@ -29,7 +29,11 @@ impl Occupancy {
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Finding {
         let peaks = self.peaks.iter();
         metrics.extend(peaks.map(|(name, peak)| (format!("peak_{name}"), *peak as f64)));
-        self.violations.check("parts_bounded", "all parts stayed within their bounds")
+        self.violations.check(
+            "parts_bounded",
+            "every internal table and queue to stay within its size limit",
+            "every internal table and queue stayed within its size limit",
+        )
     }
 }
 

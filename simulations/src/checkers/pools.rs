@@ -59,7 +59,7 @@ impl Pools {
             } else {
                 self.violations.add(|| {
                     text!(
-                        "{now}: ",
+                        "at {now}, ",
                         NodeId(node),
                         " is damped; {serving} of {size} in its pool serve"
                     )
@@ -69,7 +69,11 @@ impl Pools {
     }
 
     pub(crate) fn finish(&self) -> Finding {
-        let check = self.violations.check("pools_serve", "damping left half of each pool serving");
+        let check = self.violations.check(
+            "pools_serve",
+            "flap damping to leave half of each pool serving",
+            "flap damping left half of each pool serving",
+        );
         check.skipped_if(!self.has_seen_damping, "no member was damped")
     }
 }

@@ -152,7 +152,8 @@ impl Quorums {
         let Some(first) = majorities.next() else { return };
         if let Some(other) = majorities.find(|sample| side(sample.node) != side(first.node)) {
             let (a, b) = (first.node, other.node);
-            self.two_sides.add(|| format!("{now}: nodes {a} and {b}, apart, both have a majority"));
+            self.two_sides
+                .add(|| format!("at {now}, nodes {a} and {b}, apart, both have a majority"));
         }
     }
 
@@ -211,7 +212,7 @@ impl Quorums {
                 let size = self.size;
                 self.missing.add(|| {
                     text!(
-                        "{now}: ",
+                        "at {now}, ",
                         NodeId(node),
                         " reaches {votes} of {size} voters, has no majority"
                     )
@@ -229,16 +230,26 @@ impl Quorums {
         ] {
             metrics.insert(name.to_owned(), count as f64);
         }
-        let partitioned = format!("{} samples of a partitioned cluster", self.partitioned);
-        let due = format!("{} samples of nodes that reach a majority", self.due);
+        let partitioned = format!(
+            "at most one side had a majority in {} samples of a partition",
+            self.partitioned
+        );
+        let due =
+            format!("nodes that reached most voters had a majority in all {} samples", self.due);
         [
             self.two_sides
-                .check("quorum_on_one_side", &partitioned)
+                .check("quorum_on_one_side", "a majority on at most one side", &partitioned)
                 .skipped_if(self.partitioned == 0, "the cluster was never partitioned"),
-            self.missing.check("quorum_where_it_should_be", &due).skipped_if(
-                self.due == 0,
-                "no node had loss-free links to a majority for long enough",
-            ),
+            self.missing
+                .check(
+                    "quorum_where_it_should_be",
+                    "a node that reaches most voters to have a majority",
+                    &due,
+                )
+                .skipped_if(
+                    self.due == 0,
+                    "no node had loss-free links to a majority for long enough",
+                ),
         ]
     }
 }

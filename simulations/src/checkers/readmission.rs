@@ -20,6 +20,7 @@ use headcount_state::{Life, Serving, Time};
 
 use crate::checkers::completeness::{Listed, Survivor};
 use crate::checkers::link_history::LinkState;
+use crate::checkers::wording::rounded;
 use crate::checkers::{Finding, Metrics, NodeId, Violations, text};
 use crate::ground_truth::GroundTruth;
 use crate::network::Path;
@@ -126,7 +127,7 @@ impl Readmission {
                 let example = |state: &str| {
                     let (by, node) = (observer.node, member.node);
                     text!(
-                        "{now}: ",
+                        "at {now}, ",
                         NodeId(by),
                         " does not show ",
                         NodeId(node),
@@ -224,12 +225,16 @@ impl Readmission {
         let all = self.changes.values().flat_map(BTreeMap::values).flat_map(|it| it.counts);
         metrics.insert("serving_changes".to_owned(), all.max().unwrap_or(0).into());
         [
-            ("returned_is_alive", &self.alive, "a member that returned was alive within 2 D"),
-            ("returned_is_serving", &self.serving, "a member that returned served within 3 D"),
+            ("returned_is_alive", &self.alive, "alive", ALIVE_AFTER),
+            ("returned_is_serving", &self.serving, "serving", SERVING_AFTER),
         ]
-        .map(|(name, (violations, applied), fine)| {
+        .map(|(name, (violations, applied), state, times)| {
             metrics.insert(format!("{name}_samples"), *applied as f64);
-            violations.check(name, fine).skipped_if(*applied == 0, "its conditions never held")
+            let limit = rounded(self.detection_time * times);
+            let expected = format!("a member to be {state} within {limit} of its outage's end");
+            let fine = format!("a member that returned was {state} within {limit}");
+            let why = "no single member returned from an outage that the guarantee covers";
+            violations.check(name, &expected, &fine).skipped_if(*applied == 0, why)
         })
     }
 }

@@ -72,7 +72,7 @@ impl Reconnection {
             if let Some(other) = candidates(*node).into_iter().find(is_apart) {
                 self.violations.add(|| {
                     text!(
-                        "{now}: ",
+                        "at {now}, ",
                         NodeId(*node),
                         " knows the address of ",
                         NodeId(other),
@@ -85,8 +85,12 @@ impl Reconnection {
 
     pub(crate) fn finish(&self, metrics: &mut Metrics) -> Finding {
         metrics.insert("groups_merge_samples".to_owned(), self.applied as f64);
-        let check = self.violations.check("groups_merge", "connected groups merged in time");
-        check.skipped_if(self.applied == 0, "its conditions never held")
+        let check = self.violations.check(
+            "groups_merge",
+            "groups of members to merge once they are connected",
+            "connected groups merged in time",
+        );
+        check.skipped_if(self.applied == 0, "the members were never all connected for long enough")
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount_state::{MemberId, Status, Time};
 use headcount_swim::Member;
 
+use crate::checkers::wording::moment;
 use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::scenario::{Shown, StatusRule};
 
@@ -70,6 +71,7 @@ impl StatusRules {
             if !matches(rule.shown, seen) {
                 found.wrong.add(|| {
                     let status = seen.map_or("absent".to_owned(), |it| it.describe(rule.shown));
+                    let at = moment(at);
                     text!(NodeId(observer), " shows ", *member, " as {status} at {at}")
                 });
             }

@@ -10,7 +10,7 @@ use headcount_state::MemberId;
 use crate::record::Names;
 
 /// Builds a [`Text`] from format strings, and from values that convert into a `Text`:
-/// `text!("{at}: ", NodeId(observer), " lacks ", member)`.
+/// `text!("at {at}, ", NodeId(observer), " lacks ", member)`.
 macro_rules! text {
     ($words:literal $(, $($rest:tt)*)?) => {
         $crate::checkers::Text::from(format!($words)).and(text!($($($rest)*)?))

@@ -125,7 +125,7 @@ impl TrafficBounds {
 
         if bytes > bound {
             self.oversized.add(|| {
-                text!("{at}: ", NodeId(node), " sent a {what:?} of {bytes} B, over {bound} B")
+                text!("at {at}, ", NodeId(node), " sent a {what:?} of {bytes} B, over {bound} B")
             });
         }
 
@@ -149,7 +149,7 @@ impl TrafficBounds {
     }
 
     pub(crate) fn seal_failed(&mut self, at: Time, node: usize) {
-        self.unsealed.add(|| text!("{at}: ", NodeId(node), " could not encrypt a datagram"));
+        self.unsealed.add(|| text!("at {at}, ", NodeId(node), " could not encrypt a datagram"));
     }
 
     #[cfg(feature = "lab")]
@@ -193,10 +193,14 @@ impl TrafficBounds {
         }
 
         let fine = format!("largest datagram {} B", self.largest_datagram);
-        let mut checks = vec![self.oversized.check("message_size", &fine)];
-        checks.extend(
-            (self.unsealed.count() > 0).then(|| self.unsealed.check("datagrams_sealed", "")),
-        );
+        let mut checks = vec![self.oversized.check(
+            "message_size",
+            "every message to fit its size limit",
+            &fine,
+        )];
+        checks.extend((self.unsealed.count() > 0).then(|| {
+            self.unsealed.check("datagrams_sealed", "every datagram to be encrypted", "")
+        }));
         checks.extend(self.max_rate.map(|bound| {
             let detail = text!(
                 NodeId(busiest),

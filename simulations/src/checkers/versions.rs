@@ -48,7 +48,7 @@ impl Versions {
                 let ((from, i), (to, j)) = (largest, reported);
                 let (from, to) = (from.generation, to.generation);
                 text!(
-                    "{at}: ",
+                    "at {at}, ",
                     NodeId(observer),
                     " went back from {from}/{i} to {to}/{j} of ",
                     subject
@@ -59,7 +59,11 @@ impl Versions {
     }
 
     pub(crate) fn finish(&self) -> Finding {
-        self.violations.check("versions_never_fall", "no version fell")
+        self.violations.check(
+            "versions_never_fall",
+            "no node to go back to an older version of a member",
+            "no node went back to an older version of a member",
+        )
     }
 }
 

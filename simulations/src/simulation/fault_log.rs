@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headcount_state::Time;
 
-use crate::checkers::{Finding, Text};
+use crate::checkers::wording::{moment, plural};
+use crate::checkers::{Finding, Text, text};
 use crate::report::Met;
 use crate::scenario::{ExtraFault, ExtraFaultKind, Fault};
 use crate::simulation::world::World;
@@ -86,11 +87,15 @@ impl FaultLog {
 
     /// Checks that every fault had an effect.
     pub(crate) fn check(&self, world: &World) -> Finding {
-        let fired = Text::from(format!("{} struck", self.fired));
         let idle = self.idle_faults(world).into_iter().map(Text::from);
         let ineffective: Vec<Text> = self.ineffective.iter().cloned().chain(idle).collect();
         let pass = ineffective.is_empty();
-        let mut detail = if pass { fired } else { Text::join(ineffective, "\n") };
+        let mut detail = match pass {
+            true => Text::from(format!("{} took effect", plural(self.fired, "fault"))),
+            false => {
+                text!("expected every fault to take effect, but ", Text::join(ineffective, "\n"))
+            }
+        };
         if let Some(first) = self.without_seed.values().next() {
             let more = BTreeSet::from_iter(self.without_seed.values()).len() - 1;
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
@@ -120,14 +125,14 @@ impl FaultLog {
         };
         let describe = |(number, fault): (usize, &Fault)| {
             let kind = fault.kind();
-            let at = Time::ZERO + fault.at();
+            let at = moment(Time::ZERO + fault.at());
             let path = world.scenario.fault_path("faults", number);
             format!("{path}, a {kind} from {at} on, did nothing to any message")
         };
         let extra = self.extra_faults(world).filter_map(|(index, fault, messages)| {
             let over = world.now >= Time::ZERO + fault.until.unwrap_or(world.scenario.duration);
             let kind = fault.kind.as_str();
-            let at = Time::ZERO + fault.at;
+            let at = moment(Time::ZERO + fault.at);
             (over && messages == 0).then(|| {
                 let path = world.scenario.fault_path("extra_faults", index);
                 format!("{path}, a {kind} from {at} on, did nothing to any message")

@@ -44,6 +44,10 @@ fn line(report: &Report, check: &str) -> String {
     line.unwrap_or_else(|| panic!("{report}")).trim().to_owned()
 }
 
+fn detail<'a>(report: &'a Report, check: &str) -> &'a str {
+    &report.check(check).unwrap_or_else(|| panic!("{report}")).detail
+}
+
 #[test]
 fn every_impossible_expectation_fails_alone_and_beside_each_harmless_fault() {
     for (check, settings, seen) in [
@@ -54,7 +58,7 @@ fn every_impossible_expectation_fails_alone_and_beside_each_harmless_fault() {
         ("patience", "expect.detect_after = '60s'", "declared failed after"),
         ("peak_rate", "expect.max_bytes_per_node_s = 1", "bound 1 B/s"),
         ("calm_rate", "expect.max_calm_bytes_per_node_s = 1", "bound 1 B/s"),
-        ("idle", "expect.idle_within = '1ms'\nstart.known = true", "the bound is 1ms"),
+        ("idle", "expect.idle_within = '1ms'\nstart.known = true", "normal traffic within 1ms"),
         ("event_failed", "expect.events = [{ kind = 'failed', at_least = 2 }]", "reported 1"),
         (
             "status_alive",
@@ -65,7 +69,7 @@ fn every_impossible_expectation_fails_alone_and_beside_each_harmless_fault() {
         (
             "no_false_failures",
             "network.loss = 0.7\nstart.known = true\nengine.detector = 'swim'",
-            "it runs",
+            "failed while it was running",
         ),
     ] {
         // The README's tests try only the last two entries: one fault, and none.
@@ -74,6 +78,7 @@ fn every_impossible_expectation_fails_alone_and_beside_each_harmless_fault() {
         {
             let line = line(&run(settings, fault), check);
             assert!(line.starts_with("FAIL") && line.contains(seen), "{settings}, {fault}: {line}");
+            assert!(line.contains("expected") || line.contains("bound"), "{line}");
         }
     }
 }
@@ -99,12 +104,13 @@ fn no_harmless_fault_switches_a_guarantee_off() {
 fn a_result_counts_what_it_has_judged_and_excused() {
     let faults = "{ kind = 'power-off', at = '30s', nodes = ['n7'] }, { kind = 'freeze', at = '29s', until = '100s', nodes = ['n0-n1'] }";
     let report = run_faults("expect = { converge_within = '20s', detect_within = '20s' }", faults);
-    assert!(line(&report, "convergence").ends_with("judged 5 of 7 views"), "{report}");
-    assert!(line(&report, "detection").contains("judged 5 of 7 detections"), "{report}");
+    assert!(detail(&report, "convergence").contains("\ncompared 5 of 7 views"), "{report}");
+    assert!(detail(&report, "detection").contains("\nchecked 5 of 7 detections"), "{report}");
     assert!(
-        line(&report, "no_false_failures").contains("15 failures, 10 of running members"),
+        line(&report, "no_false_failures").contains("15 failure reports; faults explain the 10 "),
         "{report}"
     );
+    assert!(!report.to_string().contains("excuse"), "{report}");
     assert_eq!(["excused_failures", "views_excused"].map(|it| report.metrics[it]), [10.0, 2.0]);
 }
 
@@ -117,7 +123,7 @@ fn a_check_that_excuses_every_node_is_skipped() {
         ("detection", run("expect.detect_within = '1ms'", "kind = 'delay', by = '2s'")),
         ("no_false_failures", run_faults("", full_link)),
     ] {
-        let expected = format!("skipped {check}: every node is excused");
+        let expected = format!("skipped {check}: faults left nothing to check");
         assert!(report.passed() && line(&report, check).starts_with(&expected), "{report}");
     }
 }
@@ -159,5 +165,8 @@ fn a_member_that_ends_the_run_in_back_off_is_named_and_still_lists_itself() {
                 faults = [{ kind = 'loss', at = '20s', rate = 0.8, nodes = ['n7'], direction = 'out' }]";
     let report = simulate(&Scenario::from_toml(text).unwrap()).run();
     assert!(report.passed(), "{report}");
-    assert!(line(&report, "convergence").ends_with("in rejoin back-off: n7"), "{report}");
+    assert!(
+        detail(&report, "convergence").ends_with("\nrunning, but in rejoin back-off: n7"),
+        "{report}"
+    );
 }

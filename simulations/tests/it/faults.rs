@@ -357,7 +357,7 @@ fn a_fault_without_effect_is_reported() {
     let report = simulate(&cluster(3, &[busy, idle])).run();
     assert!(!all_faults_took_effect(&report));
     let detail = &report.check("faults_struck").unwrap().detail;
-    assert!(detail.starts_with("faults[1], a loss"), "{detail}");
+    assert!(detail.contains("to take effect, but faults[1], a loss from 10s on"), "{detail}");
     assert!(report.metrics["fault_0_loss_messages"] > 0.0);
     let mut simulation = simulate(&cluster(3, &[busy, idle]));
     simulation.run_until(at(15));

@@ -199,7 +199,7 @@ fn a_fault_that_affects_no_node_is_reported() {
     let report = simulate(&twice).run();
     let check = report.check("faults_struck").unwrap();
     assert!(!check.pass);
-    assert!(check.detail.starts_with("faults[1], a crash"), "{}", check.detail);
+    assert!(check.detail.contains("but faults[1], a crash"), "{}", check.detail);
 }
 
 #[test]

@@ -54,7 +54,7 @@ impl SkippedChecks {
     /// Warns of the checks that faults have switched off. Other checks are skipped because their
     /// subject never occurred.
     pub(super) fn warn(&self, scenario: &str) {
-        for line in self.lines().filter(|line| line.contains("every node is excused")) {
+        for line in self.lines().filter(|line| line.contains("faults left nothing to check")) {
             output::note(&format!("warning: {scenario}: {line}"));
         }
     }

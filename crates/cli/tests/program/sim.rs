@@ -71,7 +71,7 @@ fn the_same_seed_gives_the_same_trace() {
     let fields = ["checks", "fast_crash_detection", "metrics", "nodes", "scenario", "seed"];
     assert_eq!(
         keys(&first),
-        [&fields[..], &["trace_hash", "views", "virtual_s", "wall_s"]].concat()
+        [&fields[..], &["timeline", "trace_hash", "views", "virtual_s", "wall_s"]].concat()
     );
     assert_eq!(keys(&first["checks"][0]), ["detail", "name", "pass", "skipped"]);
     assert_eq!(first["trace_hash"], again["trace_hash"]);
@@ -321,7 +321,8 @@ fn a_check_that_excuses_every_node_gets_a_warning_and_is_never_shown_as_passed()
     let sim = |args: &[&str]| {
         let loss = "--set=faults=[{kind='loss',at='5s',rate=1,nodes=['n0-n2']}]";
         let ended = run(&[&["sim"], args, &["cluster", "--nodes=3", loss]].concat(), 0);
-        let warning = "warning: cluster: convergence is skipped in 1 run: every node is excused";
+        let warning =
+            "warning: cluster: convergence is skipped in 1 run: faults left nothing to check";
         assert!(ended.stderr.contains(warning), "{}", ended.stderr);
         ended
     };

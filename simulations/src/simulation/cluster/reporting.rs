@@ -107,7 +107,10 @@ impl Simulation {
             self.world.nodes.iter().filter(backs_off).map(|node| node.label.as_str()).collect();
         let convergence = checks.iter_mut().find(|check| check.name == "convergence");
         if let Some(check) = convergence.filter(|_| !labels.is_empty()) {
-            check.detail += &format!("; running, but in rejoin back-off: {}", labels.join(", "));
+            // On a terminal, a passed check shows only the lines after its first.
+            let separator = if check.pass && !check.is_skipped() { "\n" } else { "; " };
+            check.detail +=
+                &format!("{separator}running, but in rejoin back-off: {}", labels.join(", "));
         }
     }
 

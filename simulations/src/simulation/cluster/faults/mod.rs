@@ -14,6 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use headcount_state::Time;
 
 use super::Simulation;
+use crate::checkers::wording::moment;
 use crate::ground_truth::Cause;
 use crate::network::Sides;
 use crate::scenario::{Fault, FreezeFault, nodes_of};
@@ -72,7 +73,7 @@ impl Simulation {
             self.fault_log.took_effect();
         } else {
             let kind = fault.kind();
-            let at = self.world.now;
+            let at = moment(self.world.now);
             let path = self.world.scenario.fault_path("faults", number);
             self.fault_log.had_no_effect(format!("{path}, a {kind} at {at}, affected no node"));
         }

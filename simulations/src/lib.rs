@@ -37,6 +37,7 @@ mod checkers;
 #[cfg(feature = "lab")]
 mod experiments;
 mod ground_truth;
+mod history;
 mod network;
 mod record;
 mod report;
@@ -53,6 +54,8 @@ pub use experiments::benchmark::{Benchmark, benchmarks};
 pub use experiments::{adaptive, calibration, detection, keys, quality, scale, warning, week};
 #[cfg(feature = "planted-bugs")]
 pub use headcount_swim::Rules;
+#[doc(hidden)]
+pub use history::timeline::TimelineLine;
 pub use network::{Delivery, DropReason, Fate, Latency};
 pub use record::{
     AttributeChange, CarriedClaim, Entry, EntryKind, EventKind, MembershipChange,

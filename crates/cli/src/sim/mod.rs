@@ -2,6 +2,7 @@
 
 pub mod batch;
 mod built_in;
+mod checks;
 mod compare;
 mod hashes;
 mod ignored;
@@ -17,6 +18,7 @@ pub mod source;
 pub mod statistics;
 mod swarm;
 mod sweep;
+mod timeline;
 mod views;
 
 use crate::failure::Failure;
@@ -24,7 +26,7 @@ use crate::failure::Failure;
 /// The commands of `headcount sim`.
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Runs one scenario with one seed and prints its checks, its metrics and who sees whom
+    /// Runs one scenario with one seed and prints its timeline, checks, views and metrics
     Run(run::Args),
     /// Lists the built-in scenarios, which run by name
     List(list::Args),

@@ -13,7 +13,8 @@ use crate::show::views::Views;
 use crate::sim::skipped::SkippedChecks;
 use crate::sim::source::{SLOW_CRASH_DETECTION, Source, unusable};
 use crate::sim::statistics::short;
-use crate::sim::views;
+use crate::sim::timeline::Timeline;
+use crate::sim::{checks, views};
 use crate::{input, output};
 
 /// Interval between two progress messages of a long run.
@@ -63,6 +64,7 @@ struct Run {
     #[serde(flatten)]
     report: Report,
     fast_crash_detection: bool,
+    timeline: Timeline,
     /// In order of time. The last is at the end of the run.
     views: Vec<Moment>,
 }
@@ -81,9 +83,8 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     match args.json {
         true => output::json(&run)?,
         false => {
-            let plot = scenario.replay(args.seed).replacen("sim run", "sim plot", 1);
-            let text = run.describe(args.metrics, &Terminal::now());
-            output::line(&fitted(&format!("{text}\nto watch this run in a browser: {plot}")))?;
+            let command = scenario.replay(args.seed);
+            output::line(&run.describe(args.metrics, &command, &Terminal::now()))?;
         }
     }
     let report = &run.report;
@@ -121,6 +122,7 @@ fn times(scenario: &Scenario, at: &[Duration]) -> Result<Vec<Time>, Failure> {
 fn play(scenario: &Scenario, seed: u64, times: &[Time]) -> Result<Run, Failure> {
     let begun = Instant::now();
     let mut simulation = Simulation::new(scenario, seed).map_err(unusable)?;
+    simulation.collect_timeline();
     let mut printed_at = begun;
     let mut moments = Vec::new();
     for at in times {
@@ -135,19 +137,25 @@ fn play(scenario: &Scenario, seed: u64, times: &[Time]) -> Result<Run, Failure> 
         simulation.run_until(*at);
         moments.push(Moment { at_s: at.as_secs_f64(), views: views::of(&simulation) });
     }
+    let timeline = Timeline::of(&simulation);
     let report = simulation.run().took(begun.elapsed());
-    Ok(Run { report, fast_crash_detection: scenario.wills.enabled, views: moments })
+    Ok(Run { report, fast_crash_detection: scenario.wills.enabled, timeline, views: moments })
 }
 
 impl Run {
-    fn describe(&self, all_metrics: bool, terminal: &Terminal) -> String {
-        let Run { report, fast_crash_detection, views } = self;
-        let mut lines = vec![terminal.reflow(report.to_string().trim_end(), "  FAIL ".len())];
+    /// The text for people. `command` is the `sim run` that repeats the run.
+    fn describe(&self, all_metrics: bool, command: &str, terminal: &Terminal) -> String {
+        let Run { report, fast_crash_detection, timeline, views } = self;
+        let all_metrics = all_metrics || terminal.height.is_none();
+        let [replay, plot] =
+            ["sim replay", "sim plot"].map(|other| command.replacen("sim run", other, 1));
+        let header = fitted(report.to_string().lines().next().unwrap_or_default());
+        let timeline = timeline.text(&replay, terminal);
+        let checks = checks::describe(report, terminal);
+
+        let mut lines = Vec::new();
         let took = format!("  in {:.2} s of real time", report.wall_s);
-        if all_metrics || terminal.height.is_none() {
-            let width = report.metrics.keys().map(String::len).max().unwrap_or(0);
-            let metrics = report.metrics.iter();
-            lines.extend(metrics.map(|(name, value)| format!("  {name:width$}  {value}")));
+        if all_metrics {
             lines.push(took);
         } else {
             let rows = HEADLINES.iter().filter_map(|(name, meaning)| {
@@ -160,10 +168,20 @@ impl Run {
         if !fast_crash_detection {
             lines.push(terminal.wrap(&format!("  {SLOW_CRASH_DETECTION}"), 2));
         }
+
         for (number, Moment { at_s, views: table }) in views.iter().enumerate() {
             let end = if number + 1 == views.len() { ", the end" } else { "" };
             lines.push(format!("\nat {at_s} s{end}:\n{}", table.text(terminal)));
         }
-        lines.join("\n")
+        lines.push(format!("to watch this run in a browser: {plot}"));
+
+        if all_metrics {
+            lines.push("\nmetrics:".to_owned());
+            let width = report.metrics.keys().map(String::len).max().unwrap_or(0);
+            let metrics = report.metrics.iter();
+            lines.extend(metrics.map(|(name, value)| format!("  {name:width$}  {value}")));
+        }
+        // The timeline and the checks fit already. A second pass would break their commands.
+        format!("{header}\n{timeline}\n\n{checks}\n{}", fitted(&lines.join("\n")))
     }
 }

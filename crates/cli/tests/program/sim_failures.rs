@@ -2,6 +2,8 @@
 
 use headcount_tests::headcount;
 
+use crate::screen::Terminal;
+
 /// The output of a run in which n3 of eight nodes loses power at 10 s.
 fn failing(settings: &[&str]) -> String {
     let mut args = vec!["sim", "run", "crash-1-of-8", "--set", "expect={}"];
@@ -20,7 +22,11 @@ fn a_failed_check_begins_with_what_it_expected_and_what_it_saw() {
         ),
         (
             "expect.statuses=[{at='25s',about=['n3'],shown='up'}]",
-            "FAIL status_alive: expected n3 to be alive, but n0 shows n3 as failed",
+            "FAIL status_alive: expected n3 to be alive, but n0 shows n3 as failed at 25s",
+        ),
+        (
+            "expect.detect_within=1s",
+            "FAIL detection: expected every survivor to notice a crash within 1s, but n0 noticed",
         ),
     ] {
         let text = failing(&[setting]);
@@ -37,4 +43,15 @@ fn a_run_that_ends_before_a_limit_says_so() {
         assert!(text.contains(&format!("set `duration` to at least {needed}")), "{text}");
     }
     assert!(!failing(&["duration=11s", "expect.detect_within=1s"]).contains("`duration`"));
+}
+
+#[test]
+fn a_terminal_shows_the_failed_check_before_one_line_of_passed_checks() {
+    let args = ["sim", "run", "crash-1-of-8", "--set", "expect.detect_within=1s"];
+    let (text, code) = Terminal::run(&args, 100, 40, ("NO_COLOR", "1")).finish();
+    assert_eq!(code, Some(1), "{text}");
+    let marks = ["  FAIL ", "  ok   "];
+    let shown =
+        text.lines().filter_map(|line| marks.into_iter().find(|mark| line.starts_with(mark)));
+    assert_eq!(Vec::from_iter(shown), marks, "{text}");
 }

@@ -19,7 +19,7 @@ fn a_number_of_nodes_is_enough_to_run_a_cluster() {
     let text = sim(&["run", "--nodes", "20"]).stdout;
     let end = "1 view among 20 nodes: converged\nseen by  n0-n19\nn0-n19   up\n\
                to watch this run in a browser: headcount sim plot cluster --seed 1 --set 'nodes=20'\n";
-    assert!(text.ends_with(end) && !text.contains("fast crash detection is off"), "{text}");
+    assert!(text.contains(end) && !text.contains("fast crash detection is off"), "{text}");
     assert_refused(&["sim", "run", "--nodes", "0"], &["--nodes 0", "1 to 1000000"]);
     assert_refused(&["sim", "run"], &["SCENARIO"]);
 }

@@ -117,6 +117,7 @@ impl Simulation {
         self.members_agree = equal;
         let converged = equal && self.view_sampler.attributes_agree(&self.world);
         self.world.checkers.convergence.sampled(self.world.now, converged);
+        self.note_views(converged);
 
         if self
             .world

@@ -11,6 +11,7 @@ mod completeness;
 mod datagrams;
 mod delays;
 mod faults;
+mod history;
 mod inspection;
 #[cfg(feature = "lab")]
 mod lab;
@@ -26,6 +27,7 @@ use headcount_state::Time;
 use headcount_swim::{AttributesPool, Engine};
 
 use crate::checkers::Packets;
+use crate::history::{Collector, Phase};
 use crate::network::Sides;
 use crate::record::{Journal, ObservedEvent};
 use crate::report::Report;
@@ -80,6 +82,8 @@ pub struct Simulation {
     /// Whether all views had the right live members in the last sample.
     members_agree: bool,
     journal: Journal,
+    /// Only runs that show a timeline pay for it.
+    history: Option<Box<Collector>>,
     hooks: Hooks,
     /// Counters of the network, and of processes that have ended.
     counters: Counters,
@@ -114,6 +118,7 @@ impl Simulation {
             view_sampler: ViewSampler::default(),
             members_agree: false,
             journal: Journal::new(JOURNAL_LIMIT),
+            history: None,
             hooks: Hooks::default(),
             counters: Counters::default(),
             inspections: 0,
@@ -326,6 +331,7 @@ impl Simulation {
             }
             Action::Will(node, input) => self.receive_will(node, *input),
             Action::HangUp(number) => {
+                self.note_hang_up(number);
                 self.wills.hang_up(&mut self.world, number);
                 self.sample_completeness();
             }
@@ -346,11 +352,9 @@ impl Simulation {
                     seats.step(&mut self.world);
                 }
             }
-            Action::Fault(number) => self.step_fault(number, Simulation::apply_fault, false),
-            Action::FaultEnd(number) => self.step_fault(number, Simulation::end_fault, false),
-            Action::ContinueFault(number) => {
-                self.step_fault(number, Simulation::continue_fault, true)
-            }
+            Action::Fault(number) => self.run_fault(number, Phase::Begins),
+            Action::FaultEnd(number) => self.run_fault(number, Phase::Ends),
+            Action::ContinueFault(number) => self.run_fault(number, Phase::Continues),
             Action::ReadBacklog(node) => self.read_backlog(node),
             Action::LateTimer(node) => self.late_timer(node),
             Action::WorkDone(node) => self.work_done(node),

@@ -106,6 +106,9 @@ impl Simulation {
 
         self.world.trace.add(b's', now, index as u64, process as u64, &[]);
         self.world.recorder.started(now, index, node.name.id());
+        if let Some(collector) = &mut self.history {
+            collector.process_started(index, process);
+        }
         if self.uses_keys {
             self.stores.start(&mut self.world, index);
         }
@@ -120,6 +123,9 @@ impl Simulation {
         let running = self.world.nodes.get(index).and_then(|node| node.running.as_ref());
         let Some(process) = running.map(|running| running.process) else { return false };
         self.world.ground_truth.ended(self.world.now, process, Ending::Crashed);
+        if let Some(collector) = &mut self.history {
+            collector.process_ended(index, process, Ending::Crashed);
+        }
         self.hooks.crashed(self.world.now, index);
         let crashed = self.world.ground_truth.process(process).copied();
         if let Some(crashed) =
@@ -150,6 +156,9 @@ impl Simulation {
         running.engine.leave(running.clock.local(self.world.now));
         let process = running.process;
         self.world.ground_truth.ended(self.world.now, process, Ending::Left);
+        if let Some(collector) = &mut self.history {
+            collector.process_ended(index, process, Ending::Left);
+        }
         self.world
             .queue
             .push(self.world.now + deadline, Action::LeaveDeadline { node: index, process });

@@ -201,9 +201,11 @@ fn the_page_begins_with_the_failed_checks_and_never_replaces_its_scenario() {
     let (html, json) = page(dir.path(), &["--set", "expect.detect_within=10ms"]);
     assert_eq!((&json["passed"], elements(&html).err()), (&0.into(), None));
     let (top, _) = html.split_once("<h2>").expect("a section");
-    for text in
-        ["FAIL detection, seed 1:", "n0 noticed the crash of n4 after ", "s; the limit is 10ms"]
-    {
+    for text in [
+        "FAIL detection, seed 1:",
+        "n0 noticed the crash of n4 after ",
+        "notice a crash within 10ms",
+    ] {
         assert!(top.contains(text), "{text}: {top}");
     }
     let file = dir.path().join("story.toml");

@@ -92,7 +92,7 @@ pub(super) fn equal_views(agreement: Agreement) -> &'static str {
     }
 }
 
-/// Who knew, and when.
+/// Names the nodes that reported a change, and the delays of their first and last reports.
 fn spread(setting: Setting<'_>, episode: &Episode, topic: Topic, reaction: &Reaction) -> String {
     let first = duration(reaction.delay_min);
     let last = duration(reaction.delay_max);

@@ -225,9 +225,14 @@ impl Inspector {
         }
     }
 
-    /// The name of a node's cluster. A node refuses a frame of another cluster without reading it.
-    /// The header of that refusal has the id of the node's own cluster, which a request for its
-    /// view needs. An encrypted node never gets this far, because its handshake depends on that id.
+    /// Finds out the name of a node's cluster.
+    ///
+    /// The name is in the node's view, but a request for the view needs the cluster's id. So this
+    /// first sends a ping with a wrong id. The node refuses the ping without reading its body, and
+    /// the header of the refusal has the right id.
+    ///
+    /// This does not work with an encrypted node of another cluster, because the handshake already
+    /// needs the right id.
     fn cluster_name<'a>(
         &'a self,
         addresses: &'a [SocketAddr],

@@ -1,5 +1,7 @@
-//! The peers that no rule of a `watch` may hold: they have left, or are forgotten, evicted or
-//! proven dead.
+//! The peers that have *ended*: they have left, or are forgotten, evicted or proven dead.
+//!
+//! Several rules make `watch` keep a peer that the agent no longer shows as live, because the fault
+//! may be the agent's own. None of these rules may keep a peer that has ended.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

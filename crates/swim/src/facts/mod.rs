@@ -90,9 +90,11 @@ impl ClusterFacts {
         hash == self.hash() || hash == self.fetches.merged_hash
     }
 
-    /// The hash of the settings and of the claims in a scope. With [`Scope::Failures`] it is never
-    /// 0, because peers ignore that value, and a session would not notice that the last failure is
-    /// forgotten.
+    /// The hash of the settings and of the claims in a scope.
+    ///
+    /// With [`Scope::Failures`], the hash is never 0, because peers ignore a hash of 0. Otherwise
+    /// the hash could drop to 0 when the last failure is forgotten, and a session would miss that
+    /// change.
     pub(crate) fn hash_of(&self, scope: Scope) -> u32 {
         match scope {
             Scope::Failures => (self.settings.hash() ^ self.members.hash(scope)) | 1,

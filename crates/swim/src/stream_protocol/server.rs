@@ -27,8 +27,9 @@ impl StreamHandlers {
                 handler.missing_sent = Sent::UpTo(None);
                 records += cx.lost.len();
             }
-            // Otherwise a cluster whose nodes restart one by one forgets which members died lately,
-            // and takes a claim that was cut off meanwhile for a new member.
+            // A joining node also gets the newest graves. Without them, a rolling restart would
+            // erase the cluster's memory of recent deaths. A peer that was cut off meanwhile could
+            // then send an old claim about a dead member, and the cluster would add it as new.
             handler.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));
         }
         if cx.table_budget.take_table(cx.now, records) {

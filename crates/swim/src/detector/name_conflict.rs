@@ -63,10 +63,10 @@ impl FailureDetector {
     /// Once per period. True if this node is displaced, and the owner of the name and all members
     /// are gone.
     pub(crate) fn watch_name_owner(&mut self, cx: &mut Context<'_>) -> bool {
-        let alone = cx.heartbeats.is_empty();
+        let hears_nobody = cx.heartbeats.is_empty();
         let unproven = self.name_conflict.is_some_and(|conflict| conflict.unproven);
         let displaced = matches!(cx.table.standing(), Standing::Displaced { .. });
-        if !displaced || !alone && !unproven {
+        if !displaced || !hears_nobody && !unproven {
             self.name_conflict = None;
             return false;
         }

@@ -41,7 +41,7 @@ const REPORT_EVERY: u32 = 10;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reach {
     /// This node has heard nobody for so long that all members are unreachable.
-    alone: bool,
+    reaches_nobody: bool,
     /// What each reporter says it cannot reach.
     reports: BTreeMap<MemberId, Vec<MemberId>>,
     /// The same by unreachable member.
@@ -51,8 +51,8 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    pub(super) fn is_alone(&self) -> bool {
-        self.alone
+    pub(super) fn reaches_nobody(&self) -> bool {
+        self.reaches_nobody
     }
 
     /// The members that report that they cannot reach this one.
@@ -123,7 +123,7 @@ impl Links {
     /// Whether this node cannot reach a member: its link is bad, it has long been silent, or this
     /// node is isolated.
     pub(in crate::detector) fn is_unreachable(&self, records: &Records, id: MemberId) -> bool {
-        self.reach.alone || records.get(id).is_unreachable()
+        self.reach.reaches_nobody || records.get(id).is_unreachable()
     }
 
     /// Applies a transition that may make a member reachable or unreachable.
@@ -192,14 +192,14 @@ impl Links {
     pub(in crate::detector) fn follow_reach(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
         base.records.trim(cx.now);
 
-        let alone = cx.isolated && cx.now.since(cx.last_heard) >= cx.config.detection_time;
-        if alone && !self.reach.alone {
+        let reaches_nobody = cx.isolated && cx.now.since(cx.last_heard) >= cx.config.detection_time;
+        if reaches_nobody && !self.reach.reaches_nobody {
             let peers = cx.table.live().map(|record| record.id());
             let peers = peers
                 .filter(|id| *id != cx.table.own_id() && !self.is_unreachable(base.records, *id));
             let peers: Vec<MemberId> = peers.collect();
             base.conclusions.extend(peers.into_iter().map(Conclusion::Unreachable));
-            self.reach.alone = true;
+            self.reach.reaches_nobody = true;
         }
 
         if !base.may_accuse(cx) {
@@ -214,7 +214,7 @@ impl Links {
     /// This node hears a member again, which says nothing about the others. The detectors `swim`
     /// and `lifeguard` fail the silent ones by themselves.
     pub(in crate::detector) fn end_isolation(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
-        if !std::mem::take(&mut self.reach.alone) {
+        if !std::mem::take(&mut self.reach.reaches_nobody) {
             return;
         }
         let own = cx.table.own_id();

@@ -89,7 +89,7 @@ impl Links {
         // An isolated node shows all members as unreachable already, and `../observers/watch.rs`
         // sends contact probes.
         let pings = matches!(cx.table.standing(), Standing::Member | Standing::BackingOff);
-        if self.reach.is_alone() || !pings {
+        if self.reach.reaches_nobody() || !pings {
             return;
         }
         self.mark_overdue(cx, base);

@@ -21,7 +21,7 @@ pub(super) struct Refusal {
     /// A member that keeps the will objects: it would have seen the process end.
     pub(super) is_disputed: bool,
     /// This node has heard no member since, or the cluster has only two.
-    pub(super) is_alone: bool,
+    pub(super) has_nobody_to_ask: bool,
 }
 
 /// Everything that the decision depends on, after a round in which nobody vouched.
@@ -71,7 +71,7 @@ pub(super) fn decide(findings: &Findings, now: Time, timing: &Timing) -> Decisio
         // If all firewalls reject for a moment, each node is alone with refusing ports. So the
         // refusals must go on.
         let is_current = now.since(refusal.latest) < timing.detection_time;
-        if refusal.is_silent && refusal.is_alone && !is_confirmed && is_current {
+        if refusal.is_silent && refusal.has_nobody_to_ask && !is_confirmed && is_current {
             let lasting = refusal.since + timing.detection_time;
             return match refusal.latest >= lasting {
                 true => Decision::Fail(Reason::Refused),
@@ -126,7 +126,7 @@ mod tests {
         let closed = Refusal { pinged_until: at(1), is_silent: true, ..Refusal::default() };
         let witnessed = Refusal { is_witnessed: true, ..closed };
         let disputed = Refusal { is_disputed: true, ..witnessed };
-        let alone = Refusal { is_alone: true, ..closed };
+        let lone = Refusal { has_nobody_to_ask: true, ..closed };
         let with = |refusal, findings| Findings { refusal: Some(refusal), ..findings };
         for (findings, now, decision) in [
             (silent, 2, AskAgain(at(3))),
@@ -144,10 +144,10 @@ mod tests {
             (with(closed, silent), 1, AskAgain(at(3))),
             (with(disputed, silent), 1, AskAgain(at(3))),
             (with(disputed, last), 6, Fail(Reason::Refused)),
-            (with(alone, unconfirmed), 1, AskAgain(at(2))),
-            (with(Refusal { latest: at(5), ..alone }, suppressed), 5, Fail(Reason::Refused)),
-            (with(Refusal { latest: at(2), ..alone }, suppressed), 5, AskAgain(at(6))),
-            (with(alone, suppressed), 5, Postpone),
+            (with(lone, unconfirmed), 1, AskAgain(at(2))),
+            (with(Refusal { latest: at(5), ..lone }, suppressed), 5, Fail(Reason::Refused)),
+            (with(Refusal { latest: at(2), ..lone }, suppressed), 5, AskAgain(at(6))),
+            (with(lone, suppressed), 5, Postpone),
         ] {
             assert_eq!(decide(&findings, at(now), &timing), decision, "{findings:?} at {now} s");
         }

@@ -117,12 +117,16 @@ pub(crate) fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-pub(crate) fn pages(folder: &Path) -> Vec<PathBuf> {
+fn files(folder: &Path) -> Vec<PathBuf> {
     let paths =
         fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
     let ours = paths
         .filter(|path| ![".git", "target", "node_modules"].iter().any(|it| path.ends_with(it)));
-    let files = ours.flat_map(|path| if path.is_dir() { pages(&path) } else { vec![path] });
+    ours.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+pub(crate) fn pages(folder: &Path) -> Vec<PathBuf> {
+    let files = files(folder).into_iter();
     files.filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
 }
 
@@ -174,6 +178,39 @@ fn every_path_that_a_page_names_exists() {
         }
     }
     assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// The source files that a text names in backticks, without patterns and absolute paths.
+fn source_names(text: &str) -> impl Iterator<Item = &str> {
+    const EXTENSIONS: [&str; 8] = [".rs", ".py", ".pyi", ".js", ".mjs", ".go", ".proto", ".sh"];
+    let is_separator = |letter: char| letter.is_whitespace() || ":,=()".contains(letter);
+    let spans = text.split('`').skip(1).step_by(2);
+    spans
+        .flat_map(move |span| span.split(is_separator))
+        .filter(|word| EXTENSIONS.iter().any(|extension| word.ends_with(extension)))
+        .filter(|word| !word.starts_with('/') && !word.contains('*'))
+}
+
+/// A name may be relative to its page, or be the end of a path, such as `links/reach.rs`. The test
+/// of the links checks the files that a page links to.
+#[test]
+fn every_source_file_that_a_page_names_exists() {
+    let written_by_the_reader = ["role.sh"];
+    let files = files(&project());
+    let mut checked = 0;
+    let mut missing = Vec::new();
+    for page in pages(&project()) {
+        let text = prose(&page);
+        for name in source_names(&text).filter(|name| !written_by_the_reader.contains(name)) {
+            checked += 1;
+            let is_beside_page = page.with_file_name(name).is_file();
+            if !is_beside_page && !files.iter().any(|file| file.ends_with(name)) {
+                missing.push(format!("{}: {name}", page.display()));
+            }
+        }
+    }
+    assert!(missing.is_empty(), "no such file; correct the page: {missing:#?}");
+    assert!(checked >= 50, "only {checked} names");
 }
 
 /// A crate compiles the recipes of its README, and this package compiles those of all other pages.

@@ -21,6 +21,7 @@ use headcount_state::{MemberId, Record, Status, Time, Trust, Update};
 
 use super::records::Inquiry;
 use super::records::verification::{Length, PINGS, Verification};
+use crate::detector::timing::OptionalTime;
 use crate::detector::{Conclusion, FailureDetector};
 use crate::shared::context::Context;
 use crate::shared::pings::{Observation, Purpose, Via};
@@ -121,7 +122,8 @@ impl FailureDetector {
         let period = cx.config.period;
         let observers = cx.has_observers();
         let lately = cx.now - self.timing.detection_time;
-        if open.length == Length::BriefUnlessDisputed && self.own.refutation >= Some(lately) {
+        if open.length == Length::BriefUnlessDisputed && self.own.refutation.is_at_or_after(lately)
+        {
             open.length = Length::Full;
         }
 

@@ -32,7 +32,7 @@ use crate::detector::base::Base;
 use crate::detector::own_history::OwnHistory;
 use crate::detector::query_sender::{QuerySender, opinion, send_repeated};
 use crate::detector::records::link_state::{LinkFault, LinkState};
-use crate::detector::timing::OWN_LOSS_MAX;
+use crate::detector::timing::{OWN_LOSS_MAX, OptionalTime};
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::shared::pings::{LinkPing, Observation};
@@ -170,7 +170,9 @@ impl Measurement {
     /// What a failed measurement shows. `last_ack` is the latest answered ping of any purpose.
     fn fault(&self, acks: u32, last_ack: Option<Time>) -> LinkFault {
         match acks {
-            0 if last_ack < self.unanswered.first().copied() => LinkFault::Cut,
+            0 if self.unanswered.first().is_some_and(|sent| last_ack.is_none_or_before(*sent)) => {
+                LinkFault::Cut
+            }
             0..=HEAVY_LOSS_ACKS_MAX => LinkFault::HeavyLoss,
             _ => LinkFault::Loss,
         }
@@ -323,8 +325,10 @@ impl Links {
             return Measured { life, finding, may_have_healed: false };
         }
 
+        let last_lost = measurement.unanswered.last().copied();
+        let follows_all_losses = |acked: Time| last_lost.is_none_or_before(acked);
         if finding == Finding::Vouch {
-            let has_healed = measurement.unanswered.last() < measurement.first_acked.as_ref();
+            let has_healed = measurement.first_acked.is_some_and(follows_all_losses);
             let needs_proof = self.needs_proof(base, subject);
             self.change_link(base, subject, |state| {
                 state.measurement_passed(has_healed, needs_proof)
@@ -342,7 +346,7 @@ impl Links {
         // the member would stay unreachable until its next regular ping.
         let has_one_loss =
             acks > 1 && measurement.lost_since_first_ack(cx.now) == 1 && !cx.is_congested(subject);
-        let may_have_healed = has_one_loss || last_ack > measurement.unanswered.last().copied();
+        let may_have_healed = has_one_loss || last_ack.is_some_and(follows_all_losses);
         Measured { life, finding, may_have_healed }
     }
 

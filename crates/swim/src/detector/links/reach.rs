@@ -24,7 +24,7 @@ use crate::detector::base::Base;
 use crate::detector::conclusion::Conclusion;
 use crate::detector::records::link_state::LinkState;
 use crate::detector::records::{MemberRecord, Records};
-use crate::detector::timing::RECHECKS_PER_PERIOD;
+use crate::detector::timing::{OptionalTime, RECHECKS_PER_PERIOD};
 use crate::lifecycle::{LifeCycle, Size};
 use crate::shared::context::Context;
 
@@ -164,7 +164,7 @@ impl Links {
         if silent
             && !is_behind_full_queue(cx, base.own, id)
             && base.may_accuse(cx)
-            && base.records.state(id).measured() <= Some(lately)
+            && !base.records.state(id).measured().is_after(lately)
         {
             self.measure_own_link(cx, base, id);
         }
@@ -239,7 +239,8 @@ impl Links {
         let due = cx.now - base.timing.link_test_cooldown();
         // The fault may have ended during the last measurement, or that measurement was cut short.
         let wanted = base.records.select(|record| {
-            record.state.is_bad() && (record.link.answers() || record.state.measured() <= Some(due))
+            record.state.is_bad()
+                && (record.link.answers() || !record.state.measured().is_after(due))
         });
         for id in wanted {
             self.measure_own_link(cx, base, id);

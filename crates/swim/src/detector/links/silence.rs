@@ -20,7 +20,7 @@ use headcount_state::{MemberId, Standing, Time};
 use super::Links;
 use crate::detector::base::Base;
 use crate::detector::records::link_state::LinkState;
-use crate::detector::timing::RECHECKS_PER_PERIOD;
+use crate::detector::timing::{OptionalTime, RECHECKS_PER_PERIOD};
 use crate::shared::context::Context;
 use crate::shared::pings::{LinkPing, Observation};
 
@@ -105,7 +105,9 @@ impl Links {
     fn follow_cut_links(&mut self, base: &mut Base<'_>, now: Time) {
         let forgotten = base.records.select(|record| {
             let state = &record.state;
-            state.is_cut() && !state.has_silence() && record.link.acked < state.measured()
+            state.is_cut()
+                && !state.has_silence()
+                && state.measured().is_some_and(|began| record.link.acked.is_none_or_before(began))
         });
         for id in forgotten
             .into_iter()
@@ -118,13 +120,13 @@ impl Links {
     /// Makes all long silent members due just after a heal. Otherwise each lost ping would cost a
     /// detection time.
     fn hasten_after_heal(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
-        if self.healing.healed < Some(cx.now - base.timing.period * HASTY_PERIODS)
+        if self.healing.healed.is_none_or_before(cx.now - base.timing.period * HASTY_PERIODS)
             || self.spares_network(cx, base.timing)
         {
             return;
         }
         for (_, record) in base.records.iter_mut() {
-            if record.is_overdue() && record.state.next_ping() > Some(cx.now) {
+            if record.is_overdue() && record.state.next_ping().is_after(cx.now) {
                 record.state.schedule_ping(cx.now);
             }
         }
@@ -176,7 +178,7 @@ impl Links {
                 record.state.silent_since().map(|since| since + base.timing.unreachable());
             let is_deciding = !is_overdue
                 && due <= cx.now
-                && end_of_wait < Some(cx.now + base.timing.detection_time);
+                && end_of_wait.is_none_or_before(cx.now + base.timing.detection_time);
             let is_swept = record.state.is_swept();
             // The observers of a reported member investigate it already. If all members did, a
             // member that half of them reach would be tested without end.

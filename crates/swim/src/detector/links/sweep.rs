@@ -14,7 +14,7 @@ use headcount_state::{MemberId, Time};
 use super::Links;
 use crate::detector::base::Base;
 use crate::detector::records::Records;
-use crate::detector::timing::Timing;
+use crate::detector::timing::{OptionalTime, Timing};
 use crate::shared::context::Context;
 use crate::shared::pings::{LinkPing, Observation};
 
@@ -69,8 +69,8 @@ impl Sweep {
         let Some(began) = self.began else { return true };
 
         let mut links = records.iter().map(|(_, record)| &record.state);
-        let has_news = self.reported > Some(began)
-            || links.any(|link| link.is_cut() && link.bad_since() > Some(began));
+        let has_news = self.reported.is_after(began)
+            || links.any(|link| link.is_cut() && link.bad_since().is_after(began));
         let periods = if has_news { NEWS_PERIODS } else { REPEAT_PERIODS };
         let intervals = self.live.div_ceil(MEMBERS_PER_INTERVAL) as u32;
         now.since(began) >= period * periods * intervals

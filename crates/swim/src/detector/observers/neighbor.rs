@@ -16,6 +16,7 @@ use crate::detector::FailureDetector;
 use crate::detector::records::MemberRecord;
 use crate::detector::records::investigation::Stage;
 use crate::detector::records::link::LinkRecord;
+use crate::detector::timing::OptionalTime;
 use crate::shared::context::Context;
 use crate::shared::outbox::{GOSSIP, Outgoing};
 
@@ -76,9 +77,10 @@ impl CommonNeighbor {
         let lately = now - period * KEPT_PERIODS;
         let CommonNeighbor { voucher, earlier_voucher, missed, searched } = *self;
         let known = voucher.filter(|(_, at)| *at >= lately).map(|(id, _)| id);
-        let gap_start = Some(now - period * SEARCH_GAP_PERIODS);
-        let is_too_soon = searched > gap_start && voucher.map(|(_, at)| at) > gap_start;
-        let has_missed = missed >= Some(lately);
+        let gap_start = now - period * SEARCH_GAP_PERIODS;
+        let is_too_soon =
+            searched.is_after(gap_start) && voucher.is_some_and(|(_, at)| at > gap_start);
+        let has_missed = missed.is_at_or_after(lately);
 
         let needs_search = known.is_none_or(is_unconfirmed) || (has_missed && !is_too_soon);
         let earlier = earlier_voucher.filter(|_| has_missed && !needs_search);

@@ -22,7 +22,7 @@ use headcount_state::{Evidence, MemberId, Reason, Record, Status, Update};
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
 use crate::detector::records::verification::Length;
-use crate::detector::timing::REACH;
+use crate::detector::timing::{OptionalTime, REACH};
 use crate::shared::context::Context;
 
 /// What this node knows that bears on a fresh verdict.
@@ -119,9 +119,9 @@ impl FailureDetector {
                 Some(Reason::Silent) => heard.at > made - timing.private(),
                 Some(Reason::Refused) | None => heard.at > made,
             }),
-            is_disputed: self.own.refutation >= Some(made - timing.detection_time),
+            is_disputed: self.own.refutation.is_at_or_after(made - timing.detection_time),
             is_silent_here: record.investigation().is_some_and(|open| open.is_unvouched)
-                || confirmed > Some(cx.now - timing.detection_time),
+                || confirmed.is_after(cx.now - timing.detection_time),
             has_bad_link: record.state.is_bad(),
             has_credible_accuser: cx.table.live_len() > REACH + 1
                 && credible_observers(cx, verdict, is_accuser).next().is_some(),
@@ -144,7 +144,7 @@ fn credible_observers(
     let silent_since = verdict.evidence.map(|it| cx.now - verdict.age - it.last_ack_age);
     let is_credible = move |id: &MemberId| {
         let alive = cx.table.get(*id).filter(|record| record.claim.status() == Status::Alive);
-        alive.is_some_and(|record| Some(record.since) <= silent_since)
+        alive.is_some_and(|record| silent_since.is_at_or_after(record.since))
     };
     let observers = cx.table.live_before(verdict.claim.id).take(REACH);
     observers.filter(move |id| is_named(*id)).filter(is_credible)

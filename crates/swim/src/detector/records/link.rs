@@ -22,7 +22,7 @@ use super::loss::LossScore;
 use super::port::Port;
 use crate::config::{Config, OBSERVERS};
 use crate::detector::records::Records;
-use crate::detector::timing::{COMMON_LOSS, DATAGRAMS_LOST, Timing};
+use crate::detector::timing::{COMMON_LOSS, DATAGRAMS_LOST, OptionalTime, Timing};
 
 /// Unanswered datagrams in a row before a refused port counts.
 const FAILED_DATAGRAMS: u8 = 2;
@@ -140,7 +140,8 @@ impl LinkRecord {
     /// the timeouts long for minutes. A single fast ack is not enough, because it also occurs
     /// between repeated stalls.
     pub(crate) fn end_slow_phase(&mut self, now: Time, took: Duration, timing: &Timing) {
-        let is_fast = self.meter.round_trip().mean() > Some(took * RECOVERED_FACTOR);
+        let is_fast =
+            self.meter.round_trip().mean().is_some_and(|mean| mean > took * RECOVERED_FACTOR);
         self.fast_since = self.fast_since.or(Some(now)).filter(|_| is_fast);
         let has_lasted = self.fast_since.is_some_and(|at| now.since(at) >= timing.detection_time);
         if has_lasted && self.timeout(timing) > timing.ceiling() {
@@ -256,7 +257,7 @@ impl LinkRecord {
     fn loses_all_datagrams(&self, lately: Time) -> bool {
         self.lost - self.lost_in_outage >= DATAGRAMS_LOST
             && self.failed < OUTAGE_DATAGRAMS
-            && self.acked >= Some(lately)
+            && self.acked.is_at_or_after(lately)
     }
 }
 
@@ -326,7 +327,7 @@ impl Records {
                 link.datagrams_lost = lost;
                 let now = match lost {
                     false => DatagramPath::Open,
-                    true if link.datagram >= Some(lately) => DatagramPath::OutgoingLost,
+                    true if link.datagram.is_at_or_after(lately) => DatagramPath::OutgoingLost,
                     true => DatagramPath::IncomingLost,
                 };
                 changed.push((peer, now));

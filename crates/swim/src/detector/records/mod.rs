@@ -28,7 +28,7 @@ use self::link_state::LinkState;
 use self::loss::{EXPIRY_PERIODS, LossScore};
 use self::verification::Verification;
 use crate::config::Config;
-use crate::detector::timing::Timing;
+use crate::detector::timing::{OptionalTime, Timing};
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
 use crate::shared::context::Context;
 use crate::timers::{Timer, Timers};
@@ -196,7 +196,8 @@ impl Records {
     /// healed.
     pub(crate) fn expire_loss_scores(&mut self, now: Time, config: &Config) {
         let lately = now - config.longest_period() * EXPIRY_PERIODS;
-        for (_, record) in self.iter_mut().filter(|(_, it)| it.link.acked < Some(lately)) {
+        for (_, record) in self.iter_mut().filter(|(_, it)| it.link.acked.is_none_or_before(lately))
+        {
             record.link.loss = LossScore::default();
         }
     }

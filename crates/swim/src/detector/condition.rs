@@ -9,6 +9,17 @@
 //! - *suppressed*, after 1.6 T without any message;
 //! - *stalled*, for T after one of its timers was 0.6 T late;
 //! - *partitioned*, while more than a fifth of the members are suspect or have failed within 3 D.
+//!
+//! # Rules of the detector `observers`
+//! - A suppressed node accuses nobody. After 2 T without an ack, a node opens at most three
+//!   inquiries.
+//!   - Why: Its accusations only cause traffic.
+//!   - Test: `one-way-accuser-brief`, `half-cannot-send`.
+//! - After a stall, a node postpones its inquiries by D/25, or drops them and
+//!   restarts its verifications if the stall was longer than D.
+//!   - Why: Answers may wait in its socket, and older evidence is outdated.
+//!   - Test: `stalls-of-all-survivors`, `stall-during-a-verification`,
+//!     `a_brief_stall_postpones_a_verification`.
 
 use std::time::Duration;
 

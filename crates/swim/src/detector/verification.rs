@@ -16,6 +16,27 @@
 //! that cannot receive may still send. Any frame on a stream counts, because a stream needs both
 //! directions. A node never sends a verification to itself: after a restart at the same address it
 //! would go round forever.
+//!
+//! # Rules
+//! - Two pings suffice if the suspicion could have been refuted, or if the accuser is credible and
+//!   nothing is refuted.
+//!   - Why: Faster detection.
+//!   - Test:
+//!     `a_crashed_member_is_suspected_after_half_of_the_detection_time_and_failed_after_all_of_it`,
+//!     `crash-50-of-100` (5 % slower).
+//!   - Note: `observers/trust.rs` chooses the length, and says which accusers are *credible*.
+//! - A refusing port ends a verification early.
+//!   - Why: Faster detection.
+//!   - Test: `a_crashed_process_is_failed_at_thirty_nodes_within_two_and_a_half_seconds`.
+//!   - Note: `records/verification.rs` counts the pings.
+//! - Any frame on a stream counts as an ack.
+//!   - Why: This node may lose most datagrams.
+//!   - Test: `a_member_that_sends_frames_over_a_stream_passes_a_verification_whose_pings_get_lost`.
+//!   - Note: `records/verification.rs` excepts the claim of a bad link.
+//! - Later pings go through other members.
+//!   - Why: Only this node's link may be bad.
+//!   - Test: `an_old_death_claim_is_dropped_if_the_member_answers_through_relays`.
+//!   - Note: `records/verification.rs` excepts the claim of a bad link.
 
 use headcount_state::{MemberId, Record, Status, Time, Trust, Update};
 

@@ -20,6 +20,21 @@
 //!
 //! Where no datagram passes, an answer over TCP counts as an ack, and the pings before the first
 //! such answer do not count as lost (`unreachable-after-stalls-without-udp`).
+//!
+//! # Rules
+//! - A link without any ack is marked whatever the node's other links lose. Links that are known to
+//!   be bad do not count against the node.
+//!   - Why: Several bad links would hide each other.
+//!   - Test: `ring`, `dead_links_hide_neither_each_other_nor_a_lossy_link`,
+//!     `two_lossy_members_of_five_are_marked_and_do_not_protect_each_other`.
+//! - A congested node that loses a fifth of its pings neither measures links for itself nor marks
+//!   them.
+//!   - Why: The pings and reports would keep the queue full.
+//!   - Test: `link-between-large-sites`.
+//! - After heavy loss, a mark ends only with five acks almost in a row, or with two good
+//!   measurements.
+//!   - Why: Five acks may be luck.
+//!   - Test: `lossy_members_get_little_work_and_harm_no_healthy_member` of the simulator.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

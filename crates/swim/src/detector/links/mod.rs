@@ -21,8 +21,7 @@
 //!   of a measurement to a link test, and `silence.rs` may repeat a scheduled ping, whose loss
 //!   opens an investigation.
 //! - It borrows a [`Base`], and cannot reach the rest of the detector.
-//! - `../observers/mod.rs` gives the reason and the test of each rule, under "Unreachable members"
-//!   and "Lossy links".
+//! - The head of each file has its rules, with their reasons and tests.
 
 mod measurement;
 mod reach;

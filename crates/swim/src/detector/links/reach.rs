@@ -12,6 +12,24 @@
 //!
 //! The report is an attribute of the observer, because the member would have to refute a claim
 //! although it is not at fault.
+//!
+//! # Rules
+//! D is the detection time, and T the period.
+//!
+//! - A node that is isolated for D shows all members as unreachable.
+//!   - Why: It can send them no work.
+//!   - Test: `an_isolated_node_sends_no_work_to_others_after_the_detection_time`.
+//! - A node reports members that have been unreachable for 15 T. Only their observers investigate.
+//!   - Why: All views show a partial partition, with little traffic.
+//!   - Test: `gray-link-partial`.
+//!   - Note: `silence.rs` leaves the investigation to the observers.
+//! - A node without another report reports one silent member that reports it, unless another node
+//!   does.
+//!   - Why: That member may have no observer on this side of the cut.
+//!   - Test: `a_zone_avoids_a_lost_host_that_it_does_not_observe`.
+//! - An observer measures its link to a silent member for which others vouch.
+//!   - Why: The link may be bad only from here.
+//!   - Test: `a_member_that_half_of_the_others_cannot_reach_stays_alive_and_is_reported`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

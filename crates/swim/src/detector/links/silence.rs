@@ -13,6 +13,30 @@
 //!
 //! Most nodes do not normally ping a given member, and must first hear of its silence. That is why
 //! the guarantee of completeness allows 12 detection times.
+//!
+//! # Rules
+//! D is the detection time.
+//!
+//! - A member with neither an ack nor a vouch for 3 D is unreachable.
+//!   - Why: A witness may never come.
+//!   - Test: `a_node_that_no_member_can_inform_stops_sending_work_to_a_dead_host`.
+//! - A silent member is pinged each period after D, and each D once it is unreachable.
+//!   - Why: It may answer again.
+//!   - Test: random scenarios.
+//! - An ack on a stream counts however late it is.
+//!   - Why: A connection outlasts a cut.
+//!   - Test: `ack-on-a-slow-connection`.
+//!   - Note: The engine reports such an ack even if it has given up the ping.
+//! - Each ack of an unreachable member causes pings to two more.
+//!   - Why: A heal is noticed in a few round trips.
+//!   - Test: `cut-1-99`.
+//! - Reported members and lasting suspects are pinged every 2 D, or every 4 D while they answer.
+//!   - Why: A report alone changes nothing.
+//!   - Test: `a_report_of_a_peer_only_makes_a_node_ping_the_member_itself`.
+//! - After a long silent member has answered, the other such members are pinged in each of two
+//!   periods.
+//!   - Why: The network may have healed onto a lossy link.
+//!   - Test: `a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time` of the simulator.
 
 use headcount_state::sort::sort;
 use headcount_state::{MemberId, Standing, Time};

@@ -6,6 +6,14 @@
 //! `silence.rs` marks the members that stay silent.
 //!
 //! A burst of joins counts like a healed partition, so frequent bursts keep postponing the sweep.
+//!
+//! # Rules
+//! - A node with a bad link, or that others report, pings all members.
+//!   - Why: It may have lost a whole zone.
+//!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
+//! - The sweep pauses during congestion and after a partition, and ends with its cause.
+//!   - Why: Its pings can fill a slow link.
+//!   - Test: `link-between-large-sites`.
 
 use std::time::Duration;
 

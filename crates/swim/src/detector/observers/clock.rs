@@ -11,6 +11,12 @@
 //!
 //! Of all datagrams only acks carry a reading: it takes 3 bytes, and one each period is fresh
 //! enough.
+//!
+//! # Rules
+//! - Observers align their period clocks, and take turns.
+//!   - Why: Each member is pinged once in every period.
+//!   - Test: `rumour-storm-churn`.
+//!   - Note: `watch.rs` chooses the subject of each turn.
 
 use std::time::Duration;
 

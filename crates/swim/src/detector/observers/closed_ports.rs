@@ -11,6 +11,15 @@
 //!
 //! That objection lets a member survive a short firewall reload on its host. Without a will, two
 //! members that see the refusal and can still communicate declare the member failed.
+//!
+//! # Rules
+//! - A watcher objects to a verdict from refusals alone.
+//!   - Why: It would have seen the crash.
+//!   - Test: `a_firewall_that_rejects_for_a_moment_fails_no_member_whose_will_is_kept`.
+//!   - Note: `query.rs` and `lost_ping.rs` raise the objection.
+//! - Only a watcher in normal condition uses a crash secret.
+//!   - Why: Its evidence may otherwise be old.
+//!   - Test: `a_watcher_that_stalled_during_a_port_probe_fails_no_member`.
 
 use std::net::SocketAddr;
 

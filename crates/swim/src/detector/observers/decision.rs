@@ -1,5 +1,20 @@
 //! What follows a round of questions about a silent member: a pure function of the evidence and the
 //! time.
+//!
+//! # Rules
+//! D is the detection time.
+//!
+//! - A member is suspected only after D/2.
+//!   - Why: A brief stall causes no gossip.
+//!   - Test:
+//!     `a_crashed_member_is_suspected_after_half_of_the_detection_time_and_failed_after_all_of_it`.
+//!   - Note: `lost_ping.rs` computes that time.
+//! - A member fails at once if two members see its port refuse.
+//!   - Why: Its process is gone.
+//!   - Test: `kill-first-noticed-by-a-non-observer`.
+//! - A lone node needs refusals that go on for D.
+//!   - Why: All firewalls may reload at once.
+//!   - Test: `blast-radius-mass-kill`.
 
 use std::time::Duration;
 

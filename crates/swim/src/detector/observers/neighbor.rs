@@ -6,6 +6,19 @@
 //!
 //! Without any common neighbor, only a refutation saves the member, so its observers forward the
 //! suspicion to it.
+//!
+//! # Rules
+//! - The member that last vouched across a cut is asked too. Without one, random members are.
+//!   - Why: No observer may reach both sides.
+//!   - Test: `no_work_crosses_a_cut_between_zones_of_30_members` of the simulator.
+//! - While reachable members keep vouching, random members are asked once in ten periods, and the
+//!   last two vouchers in between.
+//!   - Why: Among many cuts, every investigation would ask random members.
+//!   - Test: `searches_are_ten_periods_apart_only_while_members_keep_vouching`.
+//! - An observer that reaches a suspect, but not the accuser, forwards the suspicion to the
+//!   suspect.
+//!   - Why: Gossip may spend all its copies on cut links.
+//!   - Test: `the_members_of_a_chain_refute_in_time`.
 
 use std::time::Duration;
 

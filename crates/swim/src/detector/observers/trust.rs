@@ -16,6 +16,28 @@
 //!
 //! An observer is *credible* if it is among the 32 members before the accused one, and this node
 //! has shown it as alive since the accused one fell silent.
+//!
+//! # Rules
+//! D is the detection time.
+//!
+//! - A verdict is accepted if this node has found the member silent too.
+//!   - Why: Verifying takes time.
+//!   - Test: `crash-1-of-8`.
+//! - Above 33 members, a node in normal condition accepts `refused` and `link` from two credible
+//!   observers.
+//!   - Why: Verifying takes time.
+//!   - Test: `a_failure_is_known_to_nearly_all_within_milliseconds`.
+//! - A node accepts `silent` from two credible observers if it knew of the suspicion before the
+//!   accuser sent its last pings.
+//!   - Why: Any partition had healed by then.
+//!   - Test: `a_zone_outage_is_known_in_seconds_and_few_verdicts_are_verified`.
+//! - `silent` is verified if any member has refuted within D.
+//!   - Why: A dead zone refutes nothing.
+//!   - Test: `a_verdict_with_a_witnessed_suspicion_is_verified_after_any_refutation`.
+//! - A verdict is verified if the member was heard after it.
+//!   - Why: It is wrong or forged.
+//!   - Test: `a_verdict_with_a_witnessed_suspicion_is_verified_if_the_member_was_heard`.
+//!   - Note: A `link` verdict is excepted, because a bad link lets some datagrams through.
 
 use headcount_state::{Evidence, MemberId, Reason, Record, Status, Update};
 

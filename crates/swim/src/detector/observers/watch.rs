@@ -9,6 +9,29 @@
 //! ```
 //! Each member is pinged once a period, by one of its observers, at a point of the period that its
 //! id fixes. So a crash is noticed after half a period on average.
+//!
+//! # Rules
+//! T is the period.
+//!
+//! - A stream is opened once to each subject.
+//!   - Why: Only a port that was open can prove a crash.
+//!   - Test: `blast-radius-mass-kill`.
+//! - If nobody vouches, the next members on the ring are pinged for 2 T; after a refusal in a small
+//!   cluster, at once.
+//!   - Why: Their observers may be dead too.
+//!   - Test: `survivors-2-of-100`, `refusals-of-nine-ports`.
+//!   - Note: `lost_ping.rs` starts the search.
+//! - If all subjects are silent, or over three quarters unreachable, that search covers 64 members
+//!   a period.
+//!   - Why: Most members may be dead, or invented.
+//!   - Test: `survivors-2-of-100`, `ack-that-ends-a-silence`.
+//! - After 1.1 T without any message, two members are pinged.
+//!   - Why: A node whose subjects are all silent may still accuse.
+//!   - Test: `invented_members_do_not_hide_a_death` of the node crate, in most runs.
+//! - A quarter of the streams is reserved for recently heard members.
+//!   - Why: Streams to dead hosts must not use them all.
+//!   - Test: `ack-that-ends-a-silence`.
+//!   - Note: `Context::stream_limit` keeps the reserve.
 
 use std::time::Duration;
 

@@ -15,6 +15,12 @@
 //!
 //! A broken stream is no evidence: a firewall that reloads its rules resets the streams of the
 //! living.
+//!
+//! # Rules of the detector `observers`
+//! - A firewall on one port makes all ports unconfirmed.
+//!   - Why: It may cover them too.
+//!   - Test: `after_a_firewall_is_found_on_one_port_a_refusal_of_another_fails_no_member`.
+//!   - Note: `../inputs.rs` applies this to the other ports.
 
 use headcount_state::Time;
 

@@ -12,6 +12,15 @@
 //! than a fifth of its own pings. The link must then be good for 10 s, or for up to 50 s after
 //! repeated outages. The node waits at most 30 minutes, or ten minutes if no member reaches it.
 //! `Event::BackingOff` and an agent's `/readyz` report the wait.
+//!
+//! # Rules
+//! - A member that failed for its link waits until the link is good, and longer after each outage.
+//!   It pings all members in turn.
+//!   - Why: It would fail again, and it gets no gossip.
+//!   - Test: `gray-link-out`, `flip-flop-2-of-100`, `death-during-back-off-without-tcp`.
+//! - It waits only if it loses a fifth of its own pings.
+//!   - Why: The verdict may be false.
+//!   - Test: `a_broken_node_cannot_make_live_members_fail`.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -16,6 +16,12 @@
 //! So a member that is alone in its pool is never damped. Neither are the members of a cluster of
 //! two, because each loses the other. Damping that has ended early stays off until the next outage,
 //! and `doctor` reports `flapping`.
+//!
+//! # Rules
+//! - From its fourth outage in ten minutes, a member publishes `starting`, unless under half of its
+//!   pool would then serve.
+//!   - Why: Each flap moves work and keys.
+//!   - Test: `flap-damping`, `flap-damping-most`, `flap-damping-last`.
 
 use std::collections::VecDeque;
 

@@ -6,6 +6,11 @@
 //! ```
 //! The cause is a wrong address, address translation or a firewall. Each refutation would bring the
 //! member back for some seconds, again and again.
+//!
+//! # Rules
+//! - A node that no ping reaches does not refute.
+//!   - Why: It would fail again.
+//!   - Test: `a_node_with_a_wrong_address_fails_once_and_returns_when_the_address_works`.
 
 use headcount_state::sort::sort_by_key;
 use headcount_state::{Reason, Status, Time, Update};

@@ -12,12 +12,24 @@
 //!                          └─ the fourth in ten minutes ──> takes no work for a while
 //! ```
 //! # Rules
-//! - Only `backoff.rs` and `inbound.rs` delay a rejoin. `damping.rs` withholds work, but never the
+//! - Only `backoff.rs` and `inbound.rs` begin a wait. `damping.rs` withholds work, but never the
 //!   rejoin itself. Its count of outages lengthens the next back-off for a lossy link.
+//! - `../observers/lost_ping.rs` can prolong a wait, because it decides which pings of a back-off
+//!   count as answered. A late ack through a tunnel counts only where UDP is blocked.
 //! - This part judges no other member. It borrows a [`Base`](super::base::Base), and cannot reach
-//!   the rest of the detector.
-//! - It applies only to the detector `observers`. `../observers/mod.rs` gives the reason and the
-//!   test of each rule, under "Rejoining".
+//!   the rest of the detector. Its pings change the link records, which `../links/` uses too.
+//! - It applies only to the detector `observers`. The head of each file has its rules, with their
+//!   reasons and tests.
+//!
+//! # What other parts do for a return
+//! - At most a tenth of the members recover at a time.
+//!   - Why: The rest must serve after a heal.
+//!   - Test: `at_most_a_tenth_of_the_members_recovers_after_a_partition_heals`.
+//!   - Code: `crates/swim/src/view/recovery.rs`.
+//! - Seeds and lost members are also tried over streams.
+//!   - Why: UDP may be blocked, or a seed may be a load balancer.
+//!   - Test: `load-balanced-seed`.
+//!   - Code: `crates/swim/src/reconnect/mod.rs`.
 
 mod backoff;
 mod damping;

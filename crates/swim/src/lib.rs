@@ -134,13 +134,13 @@ pub use config::settings::{GossipMode, Settings};
 pub use config::{Config, ConfigError, Detector, Exchange};
 pub use detector::outputs::Link;
 pub use engine::Engine;
+pub use engine::commands::own::{Error, Identity};
 #[doc(hidden)]
-pub use engine::facts::StoredFacts;
+pub use engine::contact::host_contact::MemberEnd;
 #[doc(hidden)]
-pub use engine::host_contact::MemberEnd;
-pub use engine::own::{Error, Identity};
+pub use engine::incoming::facts::StoredFacts;
 #[doc(hidden)]
-pub use engine::snapshots::Snapshots;
+pub use engine::queries::snapshots::Snapshots;
 pub use event::census::Census;
 pub use event::{Event, SeedError};
 pub use facts::settings::BanError;

@@ -17,30 +17,12 @@
 //! it needs no lock.
 
 mod apply;
-mod bootstrap;
-#[cfg(feature = "calibration")]
-mod calibration;
-pub(crate) mod facts;
-mod frames;
-pub(crate) mod host_contact;
-mod inspect;
-mod isolation;
-mod missing;
-mod newcomer;
-mod operate;
-pub(crate) mod own;
-mod parameters;
-#[cfg(feature = "planted-bugs")]
-mod planted;
-mod receive;
-mod report;
-pub(crate) mod snapshots;
-mod store;
-mod streams;
-mod transmit;
-mod tunnel;
+pub(crate) mod commands;
+pub(crate) mod contact;
+pub(crate) mod incoming;
+mod outgoing;
+pub(crate) mod queries;
 mod upkeep;
-mod wills;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,9 +34,10 @@ use rand::RngExt;
 use crate::config::settings::{GossipMode, Settings};
 use crate::config::{self, Config, MISSING_TTL_MAX};
 use crate::detector::FailureDetector;
-use crate::engine::isolation::Isolation;
-use crate::engine::own::{Error, Identity, check_size};
-use crate::engine::report::RefutedVerdicts;
+use crate::engine::commands::own::{Error, Identity, check_size};
+use crate::engine::contact::host_contact::HostContact;
+use crate::engine::contact::isolation::Isolation;
+use crate::engine::queries::report::RefutedVerdicts;
 use crate::event::Event;
 use crate::facts::ClusterFacts;
 use crate::leave::{Callers, Leaving};
@@ -72,7 +55,7 @@ use crate::view::View;
 use crate::will::Wills;
 
 #[cfg(feature = "calibration")]
-use calibration::Calibration;
+use commands::calibration::Calibration;
 
 /// Size of the attributes pool of an engine that shares none. The pool keeps up to twice as many.
 const ATTRIBUTES_POOLED: usize = 256;
@@ -112,7 +95,7 @@ pub struct Engine {
     /// Whether this process has known another live member since it started, or started over.
     met_others: bool,
     isolation: Isolation,
-    host_contact: host_contact::HostContact,
+    host_contact: HostContact,
     refuted_verdicts: RefutedVerdicts,
     #[cfg(feature = "calibration")]
     calibration: Calibration,
@@ -181,7 +164,7 @@ impl Engine {
             reconnect: Reconnect::default(),
             met_others: false,
             isolation: Isolation::default(),
-            host_contact: host_contact::HostContact::default(),
+            host_contact: HostContact::default(),
             refuted_verdicts: RefutedVerdicts::default(),
             leaving: Leaving::default(),
             callers: Callers::default(),

@@ -122,7 +122,7 @@ impl Engine {
         names
     }
 
-    pub(super) fn clocks(&self, now: Time) -> Clocks {
+    pub(in crate::engine) fn clocks(&self, now: Time) -> Clocks {
         let own_ms = self.shared.table.unix_millis(now);
         let wall_clock = &self.view.wall_clock;
         Clocks {
@@ -138,7 +138,7 @@ impl Engine {
 
     /// Applies the parameters and the bans in force. This node keeps its parameters if it cannot
     /// use the new ones.
-    pub(super) fn enforce_settings(&mut self, now: Time) {
+    pub(in crate::engine) fn enforce_settings(&mut self, now: Time) {
         let wanted = self.facts.settings.parameters();
         if wanted != self.parameters()
             && let Ok(config) = self.own_config.with_parameters(wanted)
@@ -177,7 +177,7 @@ impl Engine {
 
     /// Begins a new life if others hold this one as evicted and there is no ban: it was lifted
     /// before this node heard of it, or ended later by their clocks.
-    pub(super) fn outlive_ban(&mut self, now: Time) {
+    pub(in crate::engine) fn outlive_ban(&mut self, now: Time) {
         if self.facts.settings.eviction_lacks_ban(
             now,
             self.shared.config.period,
@@ -191,7 +191,7 @@ impl Engine {
 
     /// Drops bans that are over, ends the lives of banned members, and lets this node return if its
     /// own ban is over.
-    pub(super) fn enforce_bans(&mut self, now: Time) {
+    pub(in crate::engine) fn enforce_bans(&mut self, now: Time) {
         let clocks = self.clocks(now);
         self.facts.settings.refresh(clocks);
         let banned: Vec<MemberId> = self.bans().iter().map(|ban| ban.name.id()).collect();

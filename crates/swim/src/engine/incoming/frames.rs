@@ -10,7 +10,7 @@ use headcount_wire::{
 
 use crate::engine::Engine;
 use crate::engine::apply::SenderNeeds;
-use crate::engine::receive::Source;
+use crate::engine::incoming::receive::Source;
 use crate::event::SeedError;
 use crate::facts::older;
 use crate::logging;
@@ -30,7 +30,7 @@ struct Envelope<'a> {
 
 impl Engine {
     /// Takes note of the sender of a frame.
-    pub(super) fn hear_frame(
+    pub(in crate::engine) fn hear_frame(
         &mut self,
         now: Time,
         role: Role,
@@ -58,7 +58,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn receive_frame(
+    pub(in crate::engine) fn receive_frame(
         &mut self,
         now: Time,
         id: StreamId,

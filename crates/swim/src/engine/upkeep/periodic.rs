@@ -1,4 +1,4 @@
-//! Upkeep: what a node does at regular times, whether or not anything happens.
+//! What a node does at regular times, whether or not anything happens.
 //!
 //! ```text
 //!   once per period             reports isolation, partitions, heals, agreement, health and nearly full parts
@@ -20,7 +20,7 @@ use crate::view::agreement::AGREEMENT_PERIODS;
 
 /// A node that knows other members is isolated if it hears none of them for this many of its
 /// longest periods.
-pub(super) const ISOLATED_PERIODS: u32 = 3;
+pub(in crate::engine) const ISOLATED_PERIODS: u32 = 3;
 
 /// A node that was out of contact yields its name for this many periods. It learns of a successor
 /// from its first table exchange, which takes far less.
@@ -30,7 +30,7 @@ impl Engine {
     /// Runs before every input. If this node has heard nobody for longer than graveyards last, its
     /// table may show members as alive that the others have long forgotten as dead. It drops them
     /// before it sends anything.
-    pub(super) fn wake(&mut self, now: Time) {
+    pub(in crate::engine) fn wake(&mut self, now: Time) {
         if let Some(stall) = self.detector.stall(now, &self.shared.timers) {
             self.postpone_isolation(now);
             if self.has_observers() {
@@ -83,7 +83,7 @@ impl Engine {
 
     /// Once per period: checks whether this node is isolated, and reports what has changed in its
     /// view.
-    pub(super) fn check_view(&mut self, now: Time) {
+    pub(in crate::engine) fn check_view(&mut self, now: Time) {
         let patience = self.shared.config.longest_period() * ISOLATED_PERIODS;
         let period = self.shared.config.period;
         self.shared.at(now).repeat_after(Timer::ViewCheck, period);
@@ -136,7 +136,7 @@ impl Engine {
     }
 
     /// Forgets expired records.
-    pub(super) fn expire(&mut self, now: Time) {
+    pub(in crate::engine) fn expire(&mut self, now: Time) {
         for id in self.shared.table.expiring(now) {
             if let Some(member) = self.member(id) {
                 self.shared.lost.keep(member.without_record());

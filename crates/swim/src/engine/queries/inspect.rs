@@ -54,7 +54,7 @@ impl Engine {
 
     /// The record of a failed member may outlast the time for which it is listed. Dropping the
     /// record early would close it at all peers.
-    pub(super) fn is_listed(&self, member: &Member, now: Time) -> bool {
+    pub(in crate::engine) fn is_listed(&self, member: &Member, now: Time) -> bool {
         !matches!(member.status(), Status::Failed | Status::Closed)
             || now.since(member.since()) < self.shared.config.missing_ttl
             || self.shared.lost.lost_at(member.id()).is_some()
@@ -144,7 +144,7 @@ impl Engine {
         self.view.health.is_late(now, self.shared.config.period)
     }
 
-    pub(super) fn own_warning(&self, now: Time) -> u8 {
+    pub(in crate::engine) fn own_warning(&self, now: Time) -> u8 {
         let local_health = self.detector.local_health().share();
         self.view.health.own_warning(now, self.shared.config.period, local_health, self.load)
     }

@@ -21,7 +21,7 @@ use crate::engine::Engine;
 impl Engine {
     /// Leaves the name to the process that the update is about, if it has the name already and this
     /// node has never known another member.
-    pub(super) fn stands_aside(&mut self, now: Time, update: &Update) -> bool {
+    pub(in crate::engine) fn stands_aside(&mut self, now: Time, update: &Update) -> bool {
         let is_newcomer = !self.met_others && !self.shared.leaving;
         let change = if is_newcomer { self.shared.table.stand_aside(now, update) } else { None };
         if let Some(change) = change {

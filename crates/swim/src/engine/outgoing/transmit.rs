@@ -90,7 +90,11 @@ impl Engine {
     }
 
     /// Packs a datagram. `None` if the tables go over a stream instead.
-    pub(super) fn pack(&mut self, now: Time, outgoing: &mut Outgoing) -> Option<DatagramBuilder> {
+    pub(in crate::engine) fn pack(
+        &mut self,
+        now: Time,
+        outgoing: &mut Outgoing,
+    ) -> Option<DatagramBuilder> {
         match &mut outgoing.body {
             Body::Gossip { table: Some(part) } => {
                 let part = *part;
@@ -278,7 +282,7 @@ impl Engine {
     }
 
     /// The heartbeat for the next frame. Vitals, epoch and clock are optional, to save bytes.
-    pub(super) fn heartbeat(&mut self, now: Time, with_vitals: bool) -> Heartbeat {
+    pub(in crate::engine) fn heartbeat(&mut self, now: Time, with_vitals: bool) -> Heartbeat {
         self.seq = self.seq.wrapping_add(1);
         let summary = self.shared.table.summary();
         let vitals = with_vitals.then(|| self.vitals(now));

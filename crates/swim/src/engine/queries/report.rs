@@ -17,14 +17,14 @@ use crate::view::partition::IsolationEnd;
 
 /// The verdicts against this node that it has refuted. Gossip repeats each of them.
 #[derive(Debug, Default)]
-pub(super) struct RefutedVerdicts {
+pub(in crate::engine) struct RefutedVerdicts {
     /// The life and the incarnation of the latest verdict.
     latest: Option<(Life, u32)>,
     is_new: bool,
 }
 
 impl RefutedVerdicts {
-    pub(super) fn add(&mut self, verdict: Version) {
+    pub(in crate::engine) fn add(&mut self, verdict: Version) {
         let verdict = Some((verdict.life(), verdict.incarnation()));
         self.is_new |= verdict > self.latest;
         self.latest = self.latest.max(verdict);
@@ -46,7 +46,7 @@ impl Engine {
     }
 
     /// Reports each partition when it begins and when it heals.
-    pub(super) fn report_partitions(&mut self, now: Time, quiet: Duration) {
+    pub(in crate::engine) fn report_partitions(&mut self, now: Time, quiet: Duration) {
         let live = self.shared.table.live_len();
         if let Some(lost) = self.view.losses.review(&self.shared, now) {
             self.events.push_back(Event::CutOff { lost, of: live + lost });
@@ -61,7 +61,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn report_capacity_warnings(&mut self) {
+    pub(in crate::engine) fn report_capacity_warnings(&mut self) {
         for part in self.occupancy() {
             let Part { name, len, bound } = part;
             if self.view.capacity_warnings.becomes_full(part) {
@@ -70,7 +70,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn report_agreement(&mut self, now: Time) {
+    pub(in crate::engine) fn report_agreement(&mut self, now: Time) {
         let agreement @ Agreement { agree, heard, .. } = self.agreement(now);
         if self.view.agreement.has_changed(agreement) {
             self.events.push_back(match agreement.is_complete() {
@@ -80,7 +80,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn report_health(&mut self, now: Time) {
+    pub(in crate::engine) fn report_health(&mut self, now: Time) {
         let usual_strain = self.detector.usual_strain(now, self.shared.config.detection_time);
         self.update_replacements(now);
         let current = self.current_health_level(now);
@@ -96,7 +96,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn report_datagrams(&mut self, now: Time) {
+    pub(in crate::engine) fn report_datagrams(&mut self, now: Time) {
         let lately = now - self.shared.config.detection_time * 2;
         for (id, datagrams) in self.detector.changed_datagrams(lately) {
             let Some(member) = self.member(id).filter(Member::is_live) else { continue };
@@ -109,7 +109,7 @@ impl Engine {
     }
 
     /// A datagram came from a process that is no live member here.
-    pub(super) fn hear_stranger(&mut self, now: Time, sender: Target, from: IpAddr) {
+    pub(in crate::engine) fn hear_stranger(&mut self, now: Time, sender: Target, from: IpAddr) {
         if sender.id == self.shared.own.id {
             self.hear_namesake(now, sender, from);
         } else if self.view.strangers.hear_failed(&self.shared.at(now), sender, from) {
@@ -117,13 +117,13 @@ impl Engine {
         }
     }
 
-    pub(super) fn hear_namesake(&mut self, now: Time, sender: Target, by: IpAddr) {
+    pub(in crate::engine) fn hear_namesake(&mut self, now: Time, sender: Target, by: IpAddr) {
         if self.view.strangers.hear_namesake(&self.shared.at(now), sender, by) {
             self.report(sender.id, |member| Event::NameWanted { member, by });
         }
     }
 
-    pub(super) fn compare_clocks(&mut self, now: Time, peer: MemberId, hello: &Hello) {
+    pub(in crate::engine) fn compare_clocks(&mut self, now: Time, peer: MemberId, hello: &Hello) {
         let attributes = hello.own.as_ref().and_then(|own| own.attributes.as_ref());
         if attributes.is_none_or(|attributes| is_other_host(&self.shared.table, attributes)) {
             self.view.wall_clock.compare(&self.shared.at(now), peer, hello.unix_ms);
@@ -132,7 +132,7 @@ impl Engine {
     }
 
     /// Once per period.
-    pub(super) fn follow_wall_clock(&mut self, now: Time) {
+    pub(in crate::engine) fn follow_wall_clock(&mut self, now: Time) {
         if let Some(unix_ms) = self.view.wall_clock.follow(&mut self.shared.at(now)) {
             self.shared.table.set_unix_millis(now, unix_ms);
         }
@@ -148,7 +148,7 @@ impl Engine {
 
     /// Reports what the kind of a change does not tell. The member had `status` and `attributes`
     /// before.
-    pub(super) fn report_further_change(
+    pub(in crate::engine) fn report_further_change(
         &mut self,
         change: Change,
         status: Status,
@@ -185,12 +185,12 @@ impl Engine {
 
     /// Reports a change of this node's status or attributes. Applications take `Failed` and `Left`
     /// to be about a peer, so the event is always `Updated`.
-    pub(super) fn report_own_record(&mut self) {
+    pub(in crate::engine) fn report_own_record(&mut self) {
         self.report(self.shared.table.own_id(), Event::Updated);
     }
 
     /// Emits an event about a member, if the table has it.
-    pub(super) fn report(&mut self, id: MemberId, event: impl FnOnce(Member) -> Event) {
+    pub(in crate::engine) fn report(&mut self, id: MemberId, event: impl FnOnce(Member) -> Event) {
         self.events.extend(self.member(id).map(event));
     }
 }

@@ -74,7 +74,7 @@ impl Engine {
         self.view.replacements.restore_decision(replacement);
     }
 
-    pub(super) fn update_replacements(&mut self, now: Time) {
+    pub(in crate::engine) fn update_replacements(&mut self, now: Time) {
         self.view.replacements.set_informed(self.knows_missing_members());
         let fact_of = |id| self.facts.members.get(now, id);
         self.view.replacements.update(&self.shared, &self.view.strangers, &fact_of, now);
@@ -94,7 +94,7 @@ impl Engine {
     }
 
     /// The unconfirmed claims of the state file, with their present ages.
-    pub(super) fn recalled(&self, now: Time) -> impl Iterator<Item = Update> {
+    pub(in crate::engine) fn recalled(&self, now: Time) -> impl Iterator<Item = Update> {
         let uptime = now.since(self.shared.started);
         let aged = move |it: &Update| Update { age: it.age.saturating_add(uptime), ..it.clone() };
         self.facts.confirmation.recalled.iter().map(aged)
@@ -102,7 +102,7 @@ impl Engine {
 
     /// Counts the members of the state file as missing once they have had a detection time to
     /// appear. They become facts when they are accepted.
-    pub(super) fn miss_recalled(&mut self, now: Time) {
+    pub(in crate::engine) fn miss_recalled(&mut self, now: Time) {
         let confirmation = &mut self.facts.confirmation;
         if confirmation.recalled.is_empty()
             || now.since(self.shared.started) < self.shared.config.detection_time
@@ -134,7 +134,7 @@ impl Engine {
 
     /// The first peer has restarted too, so the file is the best source. Members that were already
     /// missing get no time to appear: the cluster would look healthy meanwhile.
-    pub(super) fn miss_stored_failures(&mut self, now: Time, peer: MemberId) {
+    pub(in crate::engine) fn miss_stored_failures(&mut self, now: Time, peer: MemberId) {
         let uptime = now.since(self.shared.started);
         let failures = self.recalled(now).filter(|update| {
             let Claim { id, version, .. } = update.claim;
@@ -149,7 +149,7 @@ impl Engine {
     }
 
     /// Drops the members of the state file. Returns how many of them it listed as missing.
-    pub(super) fn drop_recalled(&mut self) -> usize {
+    pub(in crate::engine) fn drop_recalled(&mut self) -> usize {
         let recalled = std::mem::take(&mut self.facts.confirmation.recalled);
         for id in recalled.iter().map(|update| update.claim.id) {
             let has_failed =
@@ -163,7 +163,12 @@ impl Engine {
     }
 
     /// The table's claim about a member has changed. `has_failed`: the member was live until now.
-    pub(super) fn record_member_fact(&mut self, now: Time, id: MemberId, has_failed: bool) {
+    pub(in crate::engine) fn record_member_fact(
+        &mut self,
+        now: Time,
+        id: MemberId,
+        has_failed: bool,
+    ) {
         let known = self.facts.members.claim(id);
         let Some(record) = self.shared.table.get(id) else { return };
         let claim = record.claim;
@@ -198,7 +203,7 @@ impl Engine {
     }
 
     /// Merges a claim from a peer, a file or a command.
-    pub(super) fn merge_member_fact(&mut self, now: Time, update: &Update) {
+    pub(in crate::engine) fn merge_member_fact(&mut self, now: Time, update: &Update) {
         let is_admissible = update.claim.life().generation <= self.shared.table.max_generation(now);
         if is_admissible
             && update.age < self.shared.config.missing_ttl
@@ -280,7 +285,7 @@ impl Engine {
     }
 
     /// A banned member is not missing, and stays forgotten after its ban.
-    pub(super) fn forget_banned(&mut self, now: Time, id: MemberId) {
+    pub(in crate::engine) fn forget_banned(&mut self, now: Time, id: MemberId) {
         if !self.facts.settings.is_ban_unconfirmed(id) {
             self.forget_failure(now, id);
         }
@@ -288,7 +293,7 @@ impl Engine {
 
     /// Forgets a member for an operator. If the member is no longer missing, only the graveyard has
     /// its claim, and peers need a fact to drop its address.
-    pub(super) fn forget_member(&mut self, now: Time, id: MemberId) {
+    pub(in crate::engine) fn forget_member(&mut self, now: Time, id: MemberId) {
         self.forget_failure(now, id);
         if self.facts.members.claim(id).is_none()
             && let Some(claim) = self.shared.table.latest_claim(id)
@@ -309,7 +314,7 @@ impl Engine {
     }
 
     /// Marks the known failure of a member as forgotten, and stops contacting its address.
-    pub(super) fn forget_failure(&mut self, now: Time, id: MemberId) {
+    pub(in crate::engine) fn forget_failure(&mut self, now: Time, id: MemberId) {
         let shown = self.shared.lost.kept(id).map(|member| member.update(now).claim);
         let recorded = self.shared.table.get(id).map(|record| record.claim);
         let claims = [self.facts.members.claim(id), shown, recorded].into_iter().flatten();

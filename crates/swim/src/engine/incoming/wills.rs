@@ -65,7 +65,12 @@ impl Engine {
 
     /// Accepts a failure at once if the will proves it. False if the update must take the usual
     /// way.
-    pub(super) fn apply_proof(&mut self, now: Time, update: &Update, will: Will) -> bool {
+    pub(in crate::engine) fn apply_proof(
+        &mut self,
+        now: Time,
+        update: &Update,
+        will: Will,
+    ) -> bool {
         if self.wills.exposes_own(&will) {
             self.events.push_back(Event::WillUsed);
             self.follow_wills(now);
@@ -86,7 +91,7 @@ impl Engine {
     }
 
     /// Once per period, and when the standing of this node changes.
-    pub(super) fn follow_wills(&mut self, now: Time) {
+    pub(in crate::engine) fn follow_wills(&mut self, now: Time) {
         if self.wills.needs_new_instance(&self.shared.at(now))
             && let Some(change) = self.shared.table.take_new_instance(now)
         {

@@ -7,11 +7,11 @@ use headcount_state::{MemberId, Time};
 use headcount_wire::{Body, DatagramMessage, TUNNEL_BYTES};
 
 use crate::engine::Engine;
-use crate::engine::receive::Source;
+use crate::engine::incoming::receive::Source;
 
 impl Engine {
     /// Handles the datagrams in a frame of `peer`.
-    pub(super) fn receive_tunneled(
+    pub(in crate::engine) fn receive_tunneled(
         &mut self,
         now: Time,
         source: Source,
@@ -32,7 +32,7 @@ impl Engine {
 
     /// Handles the datagrams of a caller, and returns the answers. They need no trust in any
     /// address, because they use the caller's connection.
-    pub(super) fn answer_tunneled(
+    pub(in crate::engine) fn answer_tunneled(
         &mut self,
         now: Time,
         address: SocketAddr,

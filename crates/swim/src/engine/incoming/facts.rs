@@ -111,7 +111,7 @@ impl Engine {
     }
 
     /// A peer has said whether it is established. Call it before merging anything from that peer.
-    pub(super) fn meet(
+    pub(in crate::engine) fn meet(
         &mut self,
         now: Time,
         peer: MemberId,
@@ -138,7 +138,7 @@ impl Engine {
     }
 
     /// Whether a peer is evicted, by this claim about it, or else by a confirmed ban.
-    pub(super) fn is_evicted(&self, peer: MemberId, claim: Option<Claim>) -> bool {
+    pub(in crate::engine) fn is_evicted(&self, peer: MemberId, claim: Option<Claim>) -> bool {
         let settings = &self.facts.settings;
         match claim {
             Some(claim) => claim.status() == Status::Evicted,
@@ -159,7 +159,7 @@ impl Engine {
     }
 
     /// Makes the unconfirmed facts ordinary when their time has come.
-    pub(super) fn follow_confirmation(&mut self, now: Time) {
+    pub(in crate::engine) fn follow_confirmation(&mut self, now: Time) {
         if self.facts.confirmation.accepts(now) {
             let clocks = self.clocks(now);
             self.facts.settings.accept_unconfirmed(clocks);
@@ -168,13 +168,13 @@ impl Engine {
     }
 
     /// The hash of the facts for an ack to this peer.
-    pub(super) fn facts_hash_for(&self, peer: Option<MemberId>) -> u32 {
+    pub(in crate::engine) fn facts_hash_for(&self, peer: Option<MemberId>) -> u32 {
         self.facts
             .hash_of(peer.map_or(Scope::All, |peer| self.scope_of(peer)).min(self.own_scope()))
     }
 
     /// A member has answered a ping of this node. `hash` is that of its facts, or 0.
-    pub(super) fn compare_facts(&mut self, now: Time, heartbeat: &Heartbeat, hash: u32) {
+    pub(in crate::engine) fn compare_facts(&mut self, now: Time, heartbeat: &Heartbeat, hash: u32) {
         let peer = heartbeat.sender.id;
         let is_ahead = heartbeat.epoch > self.epoch() && heartbeat.epoch <= self.epoch_max(now);
         if !is_ahead && hash == 0 && !self.facts.source.is_surpassed_by(now, heartbeat) {
@@ -235,7 +235,7 @@ impl Engine {
     }
 
     /// This node has merged all facts of the sender of a heartbeat.
-    pub(super) fn record_source(&mut self, now: Time, heartbeat: &Heartbeat) {
+    pub(in crate::engine) fn record_source(&mut self, now: Time, heartbeat: &Heartbeat) {
         if self.is_on_other_host(heartbeat.sender.id) {
             self.facts.source.record(now, heartbeat);
         }
@@ -245,7 +245,7 @@ impl Engine {
     ///
     /// # Errors
     /// Why this node cannot use the peer's parameters. A joining node has then merged nothing.
-    pub(super) fn learn_from_hello(
+    pub(in crate::engine) fn learn_from_hello(
         &mut self,
         now: Time,
         heartbeat: &Heartbeat,
@@ -283,7 +283,7 @@ impl Engine {
     }
 
     /// A hello has no claims, and at most one page of bans. Fetches the rest at once if it is news.
-    pub(super) fn fetch_after_hello(
+    pub(in crate::engine) fn fetch_after_hello(
         &mut self,
         now: Time,
         heartbeat: &Heartbeat,
@@ -301,7 +301,7 @@ impl Engine {
     }
 
     /// The answer to a peer's fetch.
-    pub(super) fn answer_fetch(
+    pub(in crate::engine) fn answer_fetch(
         &mut self,
         now: Time,
         peer: MemberId,
@@ -313,7 +313,7 @@ impl Engine {
     }
 
     /// A peer has answered this node's fetch from `cursor` on.
-    pub(super) fn receive_page(
+    pub(in crate::engine) fn receive_page(
         &mut self,
         now: Time,
         heartbeat: &Heartbeat,
@@ -367,7 +367,7 @@ impl Engine {
         epoch_of(self.shared.table.max_generation(now))
     }
 
-    pub(super) fn own_scope(&self) -> Scope {
+    pub(in crate::engine) fn own_scope(&self) -> Scope {
         self.scope_of(self.shared.own.id)
     }
 
@@ -379,7 +379,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn is_on_other_host(&self, id: MemberId) -> bool {
+    pub(in crate::engine) fn is_on_other_host(&self, id: MemberId) -> bool {
         let table = &self.shared.table;
         table.get(id).is_some_and(|record| is_other_host(table, record.attributes))
     }

@@ -16,7 +16,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use crate::engine::Engine;
-use crate::engine::upkeep::ISOLATED_PERIODS;
+use crate::engine::upkeep::periodic::ISOLATED_PERIODS;
 use crate::member::agent_of;
 use crate::shared::hosts::{is_session, other_hosts};
 use crate::shared::outbox::{Outgoing, Tunnel};
@@ -52,7 +52,7 @@ pub enum MemberEnd {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct HostContact {
+pub(in crate::engine) struct HostContact {
     /// When a live member other than this node's sessions was last heard.
     heard: Option<Time>,
     /// The rounds of pings since then.
@@ -69,7 +69,7 @@ pub(super) struct HostContact {
 
 impl Engine {
     /// A frame of a live member has arrived.
-    pub(super) fn note_host_contact(&mut self, now: Time, sender: MemberId) {
+    pub(in crate::engine) fn note_host_contact(&mut self, now: Time, sender: MemberId) {
         if !self.is_own_session(sender) {
             self.host_contact.heard = Some(now);
             self.host_contact.rounds = 0;
@@ -77,7 +77,7 @@ impl Engine {
     }
 
     /// An ack has arrived. `sent` is the time of its ping, if that was still pending.
-    pub(super) fn note_host_ack(&mut self, ack: &Ack, sent: Option<Time>) {
+    pub(in crate::engine) fn note_host_ack(&mut self, ack: &Ack, sent: Option<Time>) {
         let sent = sent.or_else(|| self.shared.pings.expired_sent_at(ack.nonce));
         let round = self.host_contact.pings.iter().find(|(nonce, _)| *nonce == ack.nonce);
         if let Some(sent) = sent.or(round.map(|(_, sent)| *sent))
@@ -97,7 +97,7 @@ impl Engine {
     }
 
     /// Once per period.
-    pub(super) fn check_host_contact(&mut self, now: Time) {
+    pub(in crate::engine) fn check_host_contact(&mut self, now: Time) {
         let table = &self.shared.table;
         if !table.is_member() || self.shared.leaving || self.independent_live_len() <= 1 {
             self.host_contact.rounds = 0;

@@ -16,7 +16,7 @@ use crate::event::Event;
 use crate::view::partition::IsolationEnd;
 
 #[derive(Debug, Default)]
-pub(super) struct Isolation {
+pub(in crate::engine) struct Isolation {
     /// [`Event::Isolated`] has not been followed by [`Event::Reconnected`] yet.
     is_reported: bool,
     /// Until then the current silence is no isolation, because this node stood still itself.
@@ -27,14 +27,14 @@ impl Engine {
     /// After a stall of this node. The peers may have been paused too, so they get a period to
     /// answer. That happens once in each silence, so that a node that keeps stalling still reports
     /// its isolation.
-    pub(super) fn postpone_isolation(&mut self, now: Time) {
+    pub(in crate::engine) fn postpone_isolation(&mut self, now: Time) {
         if !self.shared.isolated {
             self.isolation.grace.get_or_insert(now + self.shared.config.period);
         }
     }
 
     /// Once per period. `is_silent`: this node has heard nobody for too long.
-    pub(super) fn check_isolation(&mut self, now: Time, is_silent: bool) {
+    pub(in crate::engine) fn check_isolation(&mut self, now: Time, is_silent: bool) {
         let is_silent = is_silent && self.isolation.grace < Some(now);
         let expects_others = !self.shared.peers.is_empty()
             || (self.shared.table.occupancy().roster > 0
@@ -50,7 +50,7 @@ impl Engine {
     }
 
     /// A frame of another process has arrived.
-    pub(super) fn end_silence(&mut self, now: Time) {
+    pub(in crate::engine) fn end_silence(&mut self, now: Time) {
         let silence = now.since(self.shared.last_heard);
         self.detect(now, FailureDetector::silence_ends);
         self.shared.last_heard = now;

@@ -41,7 +41,7 @@ impl Engine {
     /// The hash of the parameters for an ack, or 0 to send none. Of two different sets of
     /// parameters, at least one is not the default. A node that has only just started may still
     /// adopt those of its cluster.
-    pub(super) fn parameters_hash(&self, now: Time) -> u32 {
+    pub(in crate::engine) fn parameters_hash(&self, now: Time) -> u32 {
         let own = self.facts.settings.parameters_to_send();
         let usual = Parameters { epoch: own.epoch, ..self.facts.default_parameters };
         match own == usual
@@ -54,7 +54,7 @@ impl Engine {
     }
 
     /// A member has sent an ack. `hash` is that of its parameters, or 0.
-    pub(super) fn compare_parameters(
+    pub(in crate::engine) fn compare_parameters(
         &mut self,
         now: Time,
         heartbeat: &Heartbeat,
@@ -78,7 +78,7 @@ impl Engine {
     }
 
     /// The peer may have adopted this node's parameters, and may never be pinged again.
-    pub(super) fn expire_parameter_difference(&mut self, now: Time) {
+    pub(in crate::engine) fn expire_parameter_difference(&mut self, now: Time) {
         let lately = now - self.shared.config.longest_period() * DIFFERENCE_PERIODS;
         self.facts.differing.take_if(|(.., seen)| *seen < lately);
     }

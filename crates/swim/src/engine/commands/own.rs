@@ -63,7 +63,7 @@ pub enum Error {
 }
 
 /// Checks that the member's record fits a datagram. It could not be gossiped otherwise.
-pub(super) fn check_size(config: &Config, own: &Attributes) -> Result<(), Error> {
+pub(in crate::engine) fn check_size(config: &Config, own: &Attributes) -> Result<(), Error> {
     let version = Version::new(own.version.life, u32::MAX, Status::Suspect);
     let claim = Claim { id: own.name.id(), version, over: Some(own.version.life.instance) };
     let update = Update {
@@ -226,7 +226,7 @@ impl Engine {
         self.update_timers(now);
     }
 
-    pub(super) fn ask_for_acks(&mut self, now: Time) {
+    pub(in crate::engine) fn ask_for_acks(&mut self, now: Time) {
         let cx = &mut self.shared.at(now);
         if !self.leaving.wait_for_seeds(cx, &self.stream_handlers.greeted_seeds()) {
             self.leaving.ask_for_acks(cx);
@@ -234,7 +234,7 @@ impl Engine {
         self.report_departure();
     }
 
-    pub(super) fn report_departure(&mut self) {
+    pub(in crate::engine) fn report_departure(&mut self) {
         if self.leaving.take_done() {
             self.events.push_back(Event::Departed { acknowledged: self.leaving.acknowledged() });
         }

@@ -142,7 +142,12 @@ impl Engine {
     }
 
     /// Ends a stream. `error` is `None` if it did its job.
-    pub(super) fn end_stream(&mut self, now: Time, id: StreamId, error: Option<SeedError>) {
+    pub(in crate::engine) fn end_stream(
+        &mut self,
+        now: Time,
+        id: StreamId,
+        error: Option<SeedError>,
+    ) {
         if let Some((role, address)) = self.shared.streams.get(id)
             && matches!(role, Role::Join { .. } | Role::Exchange { .. })
             && error.is_some()
@@ -186,7 +191,7 @@ impl Engine {
     }
 
     /// Ends all streams. The driver notices at the next step of each stream.
-    pub(super) fn abandon_streams(&mut self) {
+    pub(in crate::engine) fn abandon_streams(&mut self) {
         self.stream_handlers.clear();
         for role in self.shared.streams.take_all() {
             if let Role::Join { seed, .. } = role {

@@ -25,7 +25,7 @@ use crate::shared::pings::{Ack, Purpose, RelayFor, Via};
 
 /// How a datagram arrived, and from which address. The address says nothing about who sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(in crate::engine) enum Source {
     /// By UDP.
     Datagram(SocketAddr),
     /// Through a tunnel that the peer opened. Answers go back on its stream.
@@ -63,7 +63,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn receive_datagram(
+    pub(in crate::engine) fn receive_datagram(
         &mut self,
         now: Time,
         source: Source,
@@ -340,7 +340,7 @@ impl Engine {
     }
 
     /// Records the heartbeat of a received frame. Returns whether its sender is a live member.
-    pub(super) fn hear(&mut self, now: Time, heartbeat: &Heartbeat) -> bool {
+    pub(in crate::engine) fn hear(&mut self, now: Time, heartbeat: &Heartbeat) -> bool {
         let sender = heartbeat.sender;
         if sender.id == self.shared.table.own_id() {
             return false;
@@ -364,7 +364,7 @@ impl Engine {
     }
 
     /// An ack arrived: hands it to the part of the engine that asked for the ping.
-    pub(super) fn receive_ack(
+    pub(in crate::engine) fn receive_ack(
         &mut self,
         now: Time,
         heartbeat: &Heartbeat,
@@ -411,7 +411,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn count_refused(&mut self, error: &DecodeError) {
+    pub(in crate::engine) fn count_refused(&mut self, error: &DecodeError) {
         match error {
             DecodeError::ForeignCluster(_) => self.shared.stats.foreign_rejected += 1,
             _ => self.shared.stats.malformed_rejected += 1,

@@ -9,7 +9,7 @@ use crate::timers::Timer;
 
 /// State that only calibration needs.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Calibration {
+pub(in crate::engine) struct Calibration {
     /// While sends block: whether a gossip round waits at its sends already.
     sends_block: Option<bool>,
 }
@@ -24,7 +24,7 @@ impl Engine {
     }
 
     /// The next timer that fires although sends block. `None` if they do not block.
-    pub(super) fn next_without_sends(&self) -> Option<Option<(Time, Timer)>> {
+    pub(in crate::engine) fn next_without_sends(&self) -> Option<Option<(Time, Timer)>> {
         let gossip_waits = self.calibration.sends_block?;
         let probing = self.shared.pings.probe_runs();
         let timers =
@@ -35,7 +35,7 @@ impl Engine {
     }
 
     /// A timer fires although sends block.
-    pub(super) fn fired_without_sends(&mut self, timer: Timer) {
+    pub(in crate::engine) fn fired_without_sends(&mut self, timer: Timer) {
         self.shared.timers.set(timer, None);
         if timer == Timer::Gossip {
             self.calibration.sends_block = Some(true);

@@ -1,0 +1,4 @@
+//! Upkeep: the work that keeps the state current, and that neither a peer nor the user asks for.
+
+mod missing;
+pub(super) mod periodic;

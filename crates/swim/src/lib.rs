@@ -136,7 +136,7 @@ pub use detector::outputs::Link;
 pub use engine::Engine;
 pub use engine::commands::own::{Error, Identity};
 #[doc(hidden)]
-pub use engine::contact::host_contact::MemberEnd;
+pub use engine::contact::hosts::MemberEnd;
 #[doc(hidden)]
 pub use engine::incoming::facts::StoredFacts;
 #[doc(hidden)]

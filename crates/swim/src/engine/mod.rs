@@ -35,7 +35,7 @@ use crate::config::settings::{GossipMode, Settings};
 use crate::config::{self, Config, MISSING_TTL_MAX};
 use crate::detector::FailureDetector;
 use crate::engine::commands::own::{Error, Identity, check_size};
-use crate::engine::contact::host_contact::HostContact;
+use crate::engine::contact::hosts::HostContact;
 use crate::engine::contact::isolation::Isolation;
 use crate::engine::queries::report::RefutedVerdicts;
 use crate::event::Event;

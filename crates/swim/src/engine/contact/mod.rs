@@ -1,4 +1,4 @@
 //! Whether this node hears anybody.
 
-pub(crate) mod host_contact;
+pub(crate) mod hosts;
 pub(super) mod isolation;

@@ -15,7 +15,7 @@ use headcount_state::sort::{set_of, sort_by_key, sorted_distinct};
 use headcount_state::{MemberId, Name, Time, Version};
 use headcount_swim::{Engine, Member, MemberEnd, Members};
 
-use super::Contact;
+use super::ContactState;
 use crate::presence::saved::SavedPeer;
 
 /// The state file has at most this many live peers, and as many others.
@@ -68,10 +68,10 @@ impl Fate {
     }
 
     /// Whether the peer has gone since the latest contact ended.
-    pub(super) fn is_gone_in_silence(self, contact: Contact) -> bool {
+    pub(super) fn is_gone_in_silence(self, contact: ContactState) -> bool {
         match (self, contact) {
-            (Fate::Gone { since, .. }, Contact::Ended { at, .. }) => since >= at,
-            (Fate::Gone { .. }, Contact::Never) => true,
+            (Fate::Gone { since, .. }, ContactState::Ended { at, .. }) => since >= at,
+            (Fate::Gone { .. }, ContactState::Never) => true,
             _ => false,
         }
     }
@@ -92,7 +92,7 @@ impl Peer {
     fn next_fate(
         &self,
         now: Time,
-        contact: Contact,
+        contact: ContactState,
         live_at: Option<SocketAddr>,
         end: Option<MemberEnd>,
     ) -> Fate {
@@ -118,12 +118,12 @@ impl Peer {
     }
 
     /// The entry of the state file for a peer that is not live.
-    fn to_absent(&self, contact: Contact, now_ms: u64) -> Option<SavedPeer> {
+    fn to_absent(&self, contact: ContactState, now_ms: u64) -> Option<SavedPeer> {
         let mut saved = self.saved.clone();
         match self.fate {
             Fate::Dropped | Fate::Gone { cause: Cause::Removed, .. } => return None,
             // A process without any contact may have started behind a firewall.
-            Fate::Gone { cause: Cause::Refused, .. } if contact == Contact::Never => {}
+            Fate::Gone { cause: Cause::Refused, .. } if contact == ContactState::Never => {}
             Fate::Gone { .. } => saved.dead = true,
             Fate::LeftBehind { has_left } => saved.left_together = has_left,
             Fate::Expected | Fate::Lost => saved.dead = false,
@@ -237,7 +237,7 @@ impl Peers {
         &mut self,
         now: Time,
         engine: &Engine,
-        contact: Contact,
+        contact: ContactState,
         refusal_counts: impl Fn(MemberId) -> bool,
         has_refused: impl Fn(MemberId) -> bool,
     ) {
@@ -298,7 +298,7 @@ impl Peers {
     pub(super) fn choose(
         &self,
         members: &Members,
-        contact: Contact,
+        contact: ContactState,
         now_ms: u64,
         ttl: Duration,
     ) -> Vec<SavedPeer> {
@@ -323,7 +323,7 @@ impl Peers {
 
     /// Follows the peers that the state file has from now on, and drops the others unless a reader
     /// needs them.
-    pub(super) fn keep(&mut self, now: Time, saved: &[SavedPeer], contact: Contact) {
+    pub(super) fn keep(&mut self, now: Time, saved: &[SavedPeer], contact: ContactState) {
         let saved_keys = sorted_distinct(saved.iter().map(key));
         let is_needed = |fate: Fate| match fate {
             Fate::Expected => !contact.is_open(),
@@ -383,8 +383,9 @@ mod tests {
             let mut engine = engine_with_peers(live, Time::ZERO);
             engine.evict(Time::ZERO, Name::new("3").unwrap(), SECOND, String::new()).unwrap();
             let mut peers = lost_at(0..4);
-            peers.review(Time::ZERO, &engine, Contact::Never, |_| true, |_| false);
-            let saved = peers.choose(&engine.snapshot(Time::ZERO), Contact::Never, 1_001, SECOND);
+            peers.review(Time::ZERO, &engine, ContactState::Never, |_| true, |_| false);
+            let saved =
+                peers.choose(&engine.snapshot(Time::ZERO), ContactState::Never, 1_001, SECOND);
             assert_eq!(Vec::from_iter(saved.iter().map(|peer| &peer.name)), expected);
         }
     }
@@ -392,7 +393,7 @@ mod tests {
     #[test]
     fn at_most_64_live_peers_and_the_64_latest_lost_ones_are_kept() {
         let members = engine_with_peers(65, Time::ZERO).snapshot(Time::ZERO);
-        let saved = lost_at(1..=100).choose(&members, Contact::Never, 100, SECOND);
+        let saved = lost_at(1..=100).choose(&members, ContactState::Never, 100, SECOND);
         let (live, lost): (Vec<_>, Vec<_>) =
             saved.iter().map(|it| it.lost_ms).partition(|ms| *ms == 0);
         assert_eq!((live.len(), lost), (33, (37..=100).rev().collect()));
@@ -403,7 +404,9 @@ mod tests {
         let members = engine_with_peers(65, Time::ZERO).snapshot(Time::ZERO);
         let mut peers = lost_at(0..0);
         peers.expect_only(members.others().cloned());
-        for (contact, kept) in [(Contact::Never, 65), (Contact::Open { began: Time::ZERO }, 33)] {
+        for (contact, kept) in
+            [(ContactState::Never, 65), (ContactState::Open { began: Time::ZERO }, 33)]
+        {
             peers.keep(Time::ZERO, &peers.choose(&members, contact, 1, SECOND), contact);
             assert_eq!(peers.iter().count(), kept);
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use headcount_state::{Instance, MemberId, Time};
 use headcount_swim::{Detector, Engine, Will, WillId};
 
-use super::Contact;
+use super::ContactState;
 use super::peers::Peers;
 
 /// A new peer gives its will within this many periods.
@@ -93,16 +93,16 @@ impl Refusals {
     pub(super) fn shows_end<'a>(
         &'a self,
         engine: &Engine,
-        contact: Contact,
+        contact: ContactState,
         peers: &Peers,
     ) -> impl Fn(MemberId) -> bool + use<'a> {
         let has_closed = |id| self.wills.get(&id).map(|will| will.is_closed_in_order);
         let without_will = match contact {
             // A node holds only about three wills, so their streams decide for the other peers too.
-            Contact::Ended { .. } if !self.wills.is_empty() => {
+            ContactState::Ended { .. } if !self.wills.is_empty() => {
                 peers.expected().all(|peer| has_closed(peer.saved.id()) != Some(false))
             }
-            Contact::Ended { began, .. } if self.ended_before_wills(engine, began) => true,
+            ContactState::Ended { began, .. } if self.ended_before_wills(engine, began) => true,
             _ => engine.trusts_refusals(),
         };
         move |id| has_closed(id).unwrap_or(without_will)
@@ -110,8 +110,8 @@ impl Refusals {
 
     /// Whether to probe the ports of failed peers. Without wills, a probe would only get a
     /// firewall's refusal sooner.
-    pub(super) fn needs_probes(&self, now: Time, engine: &Engine, contact: Contact) -> bool {
-        let Contact::Ended { began, at } = contact else { return false };
+    pub(super) fn needs_probes(&self, now: Time, engine: &Engine, contact: ContactState) -> bool {
+        let ContactState::Ended { began, at } = contact else { return false };
         let latest_end = self.wills.values().filter_map(|will| will.ended).fold(at, Time::max);
         (!self.wills.is_empty() || self.ended_before_wills(engine, began))
             && now < latest_end + PROBE_TIME
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn ports_are_probed_only_with_wills_and_for_two_minutes() {
         let engine = engine_with_peers(1, Time::ZERO);
-        let contact = Contact::Ended { began: Time::ZERO, at: Time::ZERO };
+        let contact = ContactState::Ended { began: Time::ZERO, at: Time::ZERO };
         for (takes_wills, seconds, expected) in
             [(true, 119, true), (true, 120, false), (false, 0, false)]
         {

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use headcount_state::sort::sort;
 use headcount_swim::{Member, Members};
 
-use super::Contact;
+use super::ContactState;
 use super::peers::{Cause, Fate, Peer, Peers, live_hosts};
 use crate::doubt::Doubt;
 use crate::presence::saved::SavedPeer;
@@ -17,7 +17,7 @@ pub(crate) struct Snapshot {
     /// Why the node is not ready.
     pub(super) obstacle: Option<Doubt>,
     pub(super) is_founder: bool,
-    pub(super) contact: Contact,
+    pub(super) contact: ContactState,
     pub(super) peers: Peers,
 }
 
@@ -43,7 +43,7 @@ impl Snapshot {
     }
 
     pub(crate) fn has_met_peer(&self) -> bool {
-        self.contact != Contact::Never
+        self.contact != ContactState::Never
     }
 
     /// The peers for which the node is alone. A restarted node also misses the peers that refuse
@@ -63,8 +63,8 @@ impl Snapshot {
     pub(crate) fn absent_peers(&self, members: &Members) -> BTreeMap<String, &'static str> {
         let entry = |Peer { saved, fate, .. }: &Peer| {
             let state = match (fate, self.contact) {
-                (Fate::Expected, Contact::Never) => "saved",
-                (Fate::Expected, Contact::Ended { .. }) => "silent",
+                (Fate::Expected, ContactState::Never) => "saved",
+                (Fate::Expected, ContactState::Ended { .. }) => "silent",
                 _ => match fate.cause()? {
                     Cause::Refused | Cause::Saved => "refused",
                     Cause::Crashed => "dead",

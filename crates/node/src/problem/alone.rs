@@ -20,6 +20,10 @@ pub(crate) fn of(presence: &Snapshot, members: &Members) -> Option<Problem> {
     }
 
     let named = &peers[..peers.len().min(NAMED_MAX)];
+    // A name may have the form of an encryption key, and must not be redacted in the problem.
+    for peer in named {
+        text::spare(&peer.name);
+    }
     let mut names = Vec::from_iter(named.iter().copied().map(label)).join(", ");
     if peers.len() > named.len() {
         names += &format!(" and {} more", peers.len() - named.len());
@@ -68,7 +72,6 @@ fn removal(peers: &[&SavedPeer], presence: &Snapshot, members: &Members) -> Stri
 
 /// The state files of the first release have only addresses.
 fn label(peer: &SavedPeer) -> String {
-    text::spare(&peer.name);
     if peer.name.is_empty() { peer.address.to_string() } else { peer.name.clone() }
 }
 

@@ -5,14 +5,20 @@
 //! rules read only what a node reports, so that a command can judge the view of an older agent.
 
 mod alone;
+mod convergence;
 mod counts;
 mod distrust;
+mod link;
 mod state;
+mod views;
 
 pub(crate) use alone::{
     has_failed_without_reason, is_alone_by_network_fault, is_alone_since_start, is_peer,
     sign_of_being_alone,
 };
+pub(crate) use convergence::{Convergence, Evidence};
 pub(crate) use counts::{Counts, having, unreachable_in};
 pub(crate) use distrust::{Distrust, is_sure, is_unreachable, partition};
+pub(crate) use link::LinkFault;
 pub(crate) use state::{State, is_refused, replaced_count, successor};
+pub(crate) use views::{Entry, Row, Seen, Views, sorted};

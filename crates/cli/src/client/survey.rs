@@ -20,8 +20,7 @@ use headcount::view::{MemberView, View};
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::versions::VersionedView;
-use crate::assessment::{State, successor};
-use crate::show::views::{Seen, Views};
+use crate::assessment::{Seen, State, Views, successor};
 
 /// This many live members are asked at a time.
 const ASKED_AT_ONCE: usize = 16;

@@ -11,12 +11,11 @@ use headcount_state::VectorOrder;
 use serde::Serialize;
 
 use crate::api::versions::{MemberVersion, VersionedView};
-use crate::assessment::State;
+use crate::assessment::{LinkFault, State};
 use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{age, plural};
-use crate::show::link::LinkFault;
 use crate::show::state::attributes;
 use crate::show::terminal::Terminal;
 

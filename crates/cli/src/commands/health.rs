@@ -15,10 +15,10 @@ use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
 use crate::show::names::ranges;
+use crate::show::overview::Verdict;
 use crate::show::state::sentence;
 use crate::show::summary::{self, agreement, distrust, with_remedy};
 use crate::show::terminal::{Colour, Terminal};
-use crate::show::verdict::Verdict;
 
 /// The list of degrading members is at most this wide.
 const NAMES_WIDTH: usize = 60;

@@ -3,10 +3,10 @@
 use headcount::view::{LinkView, RemoteDocument};
 use serde::Serialize;
 
+use crate::assessment::LinkFault;
 use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
-use crate::show::link::LinkFault;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 

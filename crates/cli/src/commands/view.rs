@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::api::versions::Versions;
 use crate::api::vitals::ViewWithVitals;
-use crate::assessment::{is_sure, partition};
+use crate::assessment::{Views, is_sure, partition};
 use crate::client::source::{Source, SourceArgs, complete_problems};
 use crate::client::survey::{Answer, Survey};
 use crate::commands::versions::{self, Comparison, VectorCensus};
@@ -20,7 +20,6 @@ use crate::output;
 use crate::show::format::{list_some, plural};
 use crate::show::summary::{self, agreement, heading_with};
 use crate::show::terminal::Terminal;
-use crate::show::views::Views;
 
 /// Deadline for a census. Longer than the agent's own deadline for it.
 const CENSUS_DEADLINE: Duration = Duration::from_secs(15);

@@ -12,11 +12,11 @@ use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
 use crate::agent::serving::ServingControl;
+use crate::assessment::{Seen, Views};
 use crate::local::network::{HostId, Network, Power};
 use crate::local::observations::Observations;
 use crate::local::snapshot::Snapshot;
 use crate::local::transport::FaultyTransport;
-use crate::show::views::{Seen, Views};
 
 pub(crate) const CLUSTER: &str = "local";
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use headcount::view::View;
 
-use crate::show::views::{Seen, Views};
+use crate::assessment::{Seen, Views};
 
 /// The document that `headcount local --json` prints. Fields of steps that were not chosen or did
 /// not finish are null.

@@ -22,13 +22,13 @@ use crate::agent::arbiter::AgentArbiter;
 use crate::agent::handlers::error::{self, BODY_BYTES, Refusal};
 use crate::agent::{DEFAULT_SESSIONS, Sessions, hosts, http, page};
 use crate::api::error::Code;
+use crate::assessment::Views;
 use crate::input;
 use crate::local::action::{self, Action, Verb};
 use crate::local::cluster::{self, Cluster};
 use crate::local::network::{HostId, Power};
 use crate::local::shared::SharedCluster;
 use crate::show::terminal::Terminal;
-use crate::show::views::Views;
 
 /// What the handlers share.
 #[derive(Clone)]

@@ -7,8 +7,7 @@ use headcount::view::{MemberView, View};
 use headcount::{Problem, ProblemKind};
 
 use crate::api::OLD_RELEASE;
-use crate::assessment::{Counts, Distrust, State, partition};
-use crate::show::convergence::{Convergence, Evidence};
+use crate::assessment::{Convergence, Counts, Distrust, Evidence, State, partition};
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::table::{Cell, flow};

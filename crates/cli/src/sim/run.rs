@@ -6,10 +6,10 @@ use headcount::member::Time;
 use headcount_sim::{Report, Scenario, Simulation};
 use serde::Serialize;
 
+use crate::assessment::Views;
 use crate::failure::Failure;
 use crate::show::table::fit_cells;
 use crate::show::terminal::{Terminal, fitted};
-use crate::show::views::Views;
 use crate::sim::skipped::SkippedChecks;
 use crate::sim::source::{SLOW_CRASH_DETECTION, Source, unusable};
 use crate::sim::statistics::short;

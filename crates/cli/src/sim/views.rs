@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use headcount::Member;
 use headcount_sim::Simulation;
 
-use crate::show::convergence::{Convergence, Evidence};
-use crate::show::views::{Seen, Views};
+use crate::assessment::{Convergence, Evidence, Seen, Views};
 
 /// If the distinct tables outnumber both this limit and the sides of the network, the verdict does
 /// not read them.

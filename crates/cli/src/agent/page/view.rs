@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use crate::api::groups::GroupView;
 use crate::assessment::{Counts, State, is_sure, is_unreachable, successor};
+use crate::show::overview::Verdict;
 use crate::show::state::{SUSPECT_ADVICE, accusers, happened, reason_of};
 use crate::show::summary::agreement;
-use crate::show::verdict::Verdict;
 
 /// A larger bound on the share of members that differ says nothing.
 const BOUND_MAX: f64 = 0.25;

@@ -15,9 +15,9 @@ use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::output;
 use crate::show::command::with_flags;
+use crate::show::overview::Verdict;
 use crate::show::summary;
 use crate::show::terminal::{Terminal, columns};
-use crate::show::verdict::Verdict;
 use table::Selection;
 
 /// Time between two frames of `--watch`.

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use unicode_width::UnicodeWidthStr;
 
-use super::{Entry, Row, Views, sorted};
-use crate::assessment::State;
-use crate::show::convergence::{Convergence, Evidence};
+use crate::assessment::{Convergence, Entry, Evidence, Row, State, Views, sorted};
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::table::{Cell, fit_cells};

@@ -1,14 +1,10 @@
-//! The verdict on whether views agree. Every command, both pages and the simulator show this one.
+//! Whether views agree. Every command, both pages and the simulator use this rule.
 //!
 //! - Equal views are still converging if they are out of date: they list a running node as down, or
 //!   do not show a network cut yet.
 //! - Views are partitioned if the holders of each view list the holders of all others as down or
 //!   unreachable, or if each view is on its own side of a partition that `local` or the simulator
 //!   has made.
-
-use std::fmt;
-
-use crate::show::terminal::Colour;
 
 /// What is known about the views of a cluster: all of them, or a sample.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,7 +19,7 @@ pub(crate) struct Evidence {
     pub(crate) silent: bool,
 }
 
-/// The verdict.
+/// Whether views agree. The manual calls this "the verdict on views".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Convergence {
     Converged,
@@ -43,35 +39,6 @@ impl Convergence {
             1 if outdated => Convergence::Converging,
             1 => Convergence::Converged,
             0 => Convergence::Unknown,
-        }
-    }
-
-    /// Its name in JSON.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Convergence::Converged => "converged",
-            Convergence::Converging => "converging",
-            Convergence::Partitioned(_) => "partitioned",
-            Convergence::Unknown => "unknown",
-        }
-    }
-
-    pub(crate) fn colour(self) -> Colour {
-        match self {
-            Convergence::Converged => Colour::Green,
-            Convergence::Converging | Convergence::Unknown => Colour::Yellow,
-            Convergence::Partitioned(_) => Colour::Red,
-        }
-    }
-}
-
-impl fmt::Display for Convergence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Convergence::Converged => f.write_str("converged"),
-            Convergence::Converging => f.write_str("still converging"),
-            Convergence::Partitioned(views) => write!(f, "partitioned into {views} views"),
-            Convergence::Unknown => f.write_str("convergence unknown"),
         }
     }
 }

@@ -2,15 +2,25 @@
 
 use headcount::view::{MemberView, RemoteDocument, View};
 
-use crate::assessment::State;
+use super::state::State;
 
 /// A fault between two members that both answer.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct LinkFault {
+pub(crate) enum LinkFault {
     /// Neither reaches the other, and one has declared the other failed. So there is no path around
     /// the link either.
-    pub(crate) is_partition: bool,
-    pub(crate) text: String,
+    Partition {
+        one: String,
+        other: String,
+    },
+    BothWays {
+        one: String,
+        other: String,
+    },
+    OneWay {
+        from: String,
+        to: String,
+    },
 }
 
 impl LinkFault {
@@ -35,19 +45,17 @@ impl LinkFault {
         };
 
         let lost = (is_lost(one, other), is_lost(other, one));
-        let is_partition = lost == (true, true) && (is_down(one, other) || is_down(other, one));
+        let lists_failure = is_down(one, other) || is_down(other, one);
 
-        let (one, other) = (&one.node, &other.node);
-        let text = match lost {
-            _ if is_partition => {
-                format!("{one} and {other} both run, on different sides of a network partition")
-            }
-            (true, true) => format!("{one} and {other} do not reach each other"),
-            (true, false) => format!("{one} does not reach {other}"),
-            (false, true) => format!("{other} does not reach {one}"),
-            (false, false) => return None,
-        };
-        Some(LinkFault { is_partition, text })
+        let one = one.node.clone();
+        let other = other.node.clone();
+        match lost {
+            (true, true) if lists_failure => Some(LinkFault::Partition { one, other }),
+            (true, true) => Some(LinkFault::BothWays { one, other }),
+            (true, false) => Some(LinkFault::OneWay { from: one, to: other }),
+            (false, true) => Some(LinkFault::OneWay { from: other, to: one }),
+            (false, false) => None,
+        }
     }
 }
 
@@ -85,7 +93,7 @@ mod tests {
                 &document("b", "a", at_b),
                 &view(Vec::new()),
             );
-            assert_eq!(fault.map(|it| it.text).as_deref(), expected, "{at_a} {at_b}");
+            assert_eq!(fault.map(|fault| fault.to_string()).as_deref(), expected, "{at_a} {at_b}");
         }
     }
 }

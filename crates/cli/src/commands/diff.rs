@@ -118,7 +118,7 @@ fn text(
 ) -> String {
     let found = differences(one, other);
     // No news crosses a partition, so neither side is merely behind.
-    let is_partition = link.is_some_and(|link| link.is_partition);
+    let is_partition = matches!(link, Some(LinkFault::Partition { .. }));
     let order = order(&found, one, other).filter(|_| !is_partition);
     let (one, other) = (&one.view, &other.view);
     let (here, there) = (&one.node, &other.node);
@@ -132,7 +132,7 @@ fn text(
         count => format!("{here} and {there} differ in {}", plural(count as u64, "member")),
     };
     lines.push(terminal.wrap(&summary, 2));
-    lines.extend(link.map(|link| terminal.wrap(&link.text, 2)));
+    lines.extend(link.map(|link| terminal.wrap(&link.to_string(), 2)));
     lines.extend(order.map(|order| terminal.wrap(&order, 2)));
 
     for difference in found.iter().take(LINES_MAX) {

@@ -87,7 +87,7 @@ fn text(directions: &[Direction], fault: Option<LinkFault>, terminal: &Terminal)
     let titles = ["from", "to", "round trip", "jitter", "lost pings"];
     let table = table::fit(titles, directions.iter().map(row), terminal);
     let note = match fault {
-        Some(fault) => fault.text,
+        Some(fault) => fault.to_string(),
         None if directions.iter().all(|direction| direction.link.is_some()) => return table,
         None => "-: not measured, because members of a large cluster ping only some of the others"
             .to_owned(),

@@ -2,7 +2,9 @@
 
 use headcount::text::escape_controls;
 use headcount::view::{MemberView, View};
-use headcount::{Problem, ProblemKind};
+use headcount::{Problem, ProblemKind, Status};
+
+use super::status::parse_status;
 
 /// Why a command does not trust a view. Unlike a [`headcount::Doubt`], it follows from the view
 /// alone.
@@ -66,5 +68,6 @@ pub(crate) fn partition(view: &View) -> Option<&Problem> {
 /// member, although it marks them only after a detection time.
 pub(crate) fn is_unreachable(member: &MemberView, view: &View) -> bool {
     let is_isolated = || Distrust::all(view).any(|distrust| distrust == Distrust::Isolated);
-    member.status == "alive" && (member.unreachable || (member.name != view.node && is_isolated()))
+    parse_status(&member.status) == Some(Status::Alive)
+        && (member.unreachable || (member.name != view.node && is_isolated()))
 }

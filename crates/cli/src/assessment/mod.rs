@@ -8,8 +8,10 @@ mod alone;
 mod convergence;
 mod counts;
 mod distrust;
+mod history;
 mod link;
 mod state;
+mod status;
 mod views;
 
 pub(crate) use alone::{
@@ -19,6 +21,7 @@ pub(crate) use alone::{
 pub(crate) use convergence::{Convergence, Evidence};
 pub(crate) use counts::{Counts, having, unreachable_in};
 pub(crate) use distrust::{Distrust, is_sure, is_unreachable, partition};
+pub(crate) use history::Transition;
 pub(crate) use link::LinkFault;
 pub(crate) use state::{State, is_refused, replaced_count, successor};
 pub(crate) use views::{Entry, Row, Seen, Views, sorted};

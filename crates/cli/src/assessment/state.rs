@@ -1,10 +1,11 @@
 //! The state of a member. `show/state.rs` has its words, signs and colours.
 
-use headcount::Problem;
 use headcount::view::{MemberView, View};
+use headcount::{Problem, Status};
 use serde::Serialize;
 
 use super::distrust::is_sure;
+use super::status::parse_status;
 
 /// The state of a member, the most urgent first. In JSON, the class that colours it on the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -23,10 +24,10 @@ pub(crate) enum State {
 
 impl State {
     pub(crate) fn of(member: &MemberView) -> State {
-        match member.status.as_str() {
-            "failed" => State::Down,
-            "suspect" => State::Suspect,
-            "left" => State::Left,
+        match parse_status(&member.status) {
+            Some(Status::Failed) => State::Down,
+            Some(Status::Suspect) => State::Suspect,
+            Some(Status::Left) => State::Left,
             _ if member.conditions().is_empty() => State::Up,
             _ => State::Impaired,
         }

@@ -3,7 +3,7 @@
 use headcount::view::{AccusationView, ClaimView, MemberView};
 
 use crate::api::SESSION_TAG;
-use crate::assessment::State;
+use crate::assessment::{State, Transition};
 use crate::show::format::{age, list};
 use crate::show::table::Cell;
 use crate::show::terminal::Colour;
@@ -90,18 +90,15 @@ pub(crate) fn happened(
     claim: &ClaimView,
     before: Option<&ClaimView>,
 ) -> String {
-    match claim.status.as_str() {
-        "suspect" => format!("suspected{}", accused(member, claim.accusation.as_ref())),
-        "failed" => format!("declared down{}", accused(member, claim.accusation.as_ref())),
-        "alive" => match before {
-            Some(before) if before.status == "suspect" && before.generation == claim.generation => {
-                "refuted the suspicion".to_owned()
-            }
-            Some(before) if before.status == "alive" => "restarted".to_owned(),
-            Some(_) => "returned".to_owned(),
-            None => "was up".to_owned(),
-        },
-        _ => "left the cluster".to_owned(),
+    let accusation = claim.accusation.as_ref();
+    match Transition::of(claim, before) {
+        Transition::WasUp => "was up".to_owned(),
+        Transition::Suspected => format!("suspected{}", accused(member, accusation)),
+        Transition::Refuted => "refuted the suspicion".to_owned(),
+        Transition::DeclaredDown => format!("declared down{}", accused(member, accusation)),
+        Transition::Restarted => "restarted".to_owned(),
+        Transition::Returned => "returned".to_owned(),
+        Transition::Left => "left the cluster".to_owned(),
     }
 }
 

@@ -4,16 +4,19 @@
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
 //! rules read only what a node reports, so that a command can judge the view of an older agent.
 
+mod agreement;
 mod alone;
 mod convergence;
 mod counts;
 mod distrust;
 mod history;
 mod link;
+mod problems;
 mod state;
 mod status;
 mod views;
 
+pub(crate) use agreement::Agreement;
 pub(crate) use alone::{
     has_failed_without_reason, is_alone_by_network_fault, is_alone_since_start, is_peer,
     sign_of_being_alone,
@@ -23,5 +26,6 @@ pub(crate) use counts::{Counts, having, unreachable_in};
 pub(crate) use distrust::{Distrust, is_sure, is_unreachable, partition};
 pub(crate) use history::Transition;
 pub(crate) use link::LinkFault;
+pub(crate) use problems::{general_problems, is_own_problem, lossy_peers};
 pub(crate) use state::{State, is_refused, replaced_count, successor};
 pub(crate) use views::{Entry, Row, Seen, Views, sorted};

@@ -3,11 +3,12 @@
 
 use headcount::inspector::DoubtView;
 use headcount::text::escape_controls;
-use headcount::view::{MemberView, View};
+use headcount::view::View;
 use headcount::{Problem, ProblemKind};
 
-use crate::api::OLD_RELEASE;
-use crate::assessment::{Convergence, Counts, Distrust, Evidence, State, partition};
+use crate::assessment::{
+    Agreement, Convergence, Counts, Distrust, State, general_problems, is_own_problem, lossy_peers,
+};
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::table::{Cell, flow};
@@ -33,22 +34,9 @@ pub(crate) fn heading_with(view: &View, agreement: &str, terminal: &Terminal) ->
 
 /// The problems that the states of the members do not show, a line each.
 pub(crate) fn findings(view: &View) -> Vec<String> {
-    let of_kind =
-        |kind: &'static str| view.problems.iter().filter(move |problem| problem.kind == kind);
-    let of_cluster = [ProblemKind::CutOff.as_str(), ProblemKind::NoneServing.as_str(), OLD_RELEASE]
-        .into_iter()
-        .flat_map(of_kind);
-    let lossy = ranges(
-        of_kind(ProblemKind::LossyLink.as_str()).filter_map(|problem| problem.about.as_deref()),
-        NAMES_WIDTH,
-    );
+    let lossy = ranges(lossy_peers(view), NAMES_WIDTH);
     let lossy = (!lossy.is_empty()).then(|| format!("{} keeps losing pings to {lossy}", view.node));
-    of_cluster.map(|problem| problem.message.clone()).chain(lossy).collect()
-}
-
-/// The problem that says what is missing in the view of an inspected node, if anything is.
-fn old_release(view: &View) -> Option<&Problem> {
-    view.problems.iter().find(|problem| problem.kind == OLD_RELEASE)
+    general_problems(view).map(|problem| problem.message.clone()).chain(lossy).collect()
 }
 
 /// The cluster in one line: its members by state, and whether the peers agree.
@@ -77,29 +65,22 @@ fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
 
 /// The verdict on a sample of views: `agree` `of` the peers heard lately had this one.
 pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
-    if view.live < 2 {
-        return "no other member is up".to_owned();
-    }
-    let is_silent =
-        |it: &&MemberView| it.status == "suspect" || (it.unreachable && it.status == "alive");
-    let silent = view.members.iter().filter(is_silent).count();
-    let of = if old_release(view).is_some() { 0 } else { of };
-    let views = usize::from(of > 0) + usize::from(agree < of);
-    let verdict = Convergence::of(Evidence { views, silent: silent > 0, ..Evidence::default() });
-    let peers = plural(of as u64, "peer");
-    match verdict {
-        Convergence::Converged if partition(view).is_some() => {
-            format!("{verdict} on this side ({peers} compared)")
+    use Convergence::{Converged, Converging, Unknown};
+    let peers = |count: usize| plural(count as u64, "peer");
+    match Agreement::of(agree, of, view) {
+        Agreement::NoPeers => "no other member is up".to_owned(),
+        Agreement::Converged { compared } => format!("{Converged} ({} compared)", peers(compared)),
+        Agreement::ConvergedOnThisSide { compared } => {
+            format!("{Converged} on this side ({} compared)", peers(compared))
         }
-        Convergence::Converged => format!("{verdict} ({peers} compared)"),
-        Convergence::Converging | Convergence::Partitioned(_) => {
-            format!("{verdict} ({} of {peers} differed)", of - agree)
+        Agreement::Converging { compared, differed } => {
+            format!("{Converging} ({differed} of {} differed)", peers(compared))
         }
-        Convergence::Unknown if silent > 0 => {
-            format!("{verdict} ({} silent)", plural(silent as u64, "member"))
+        Agreement::Silent(members) => {
+            format!("{Unknown} ({} silent)", plural(members as u64, "member"))
         }
-        Convergence::Unknown if old_release(view).is_some() => verdict.to_string(),
-        Convergence::Unknown => format!("{verdict} (no peer compared yet)"),
+        Agreement::NotReported => Unknown.to_string(),
+        Agreement::NotCompared => format!("{Unknown} (no peer compared yet)"),
     }
 }
 
@@ -109,7 +90,7 @@ pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
     let distrust = Distrust::of(view)?;
     let title = terminal.paint(distrust.title(), Some(Colour::Red));
     let mut lines = vec![terminal.wrap(&format!("{title}  {}", distrust.sentence(view)), 2)];
-    lines.extend(problems.iter().filter(|problem| is_own(problem)).map(|problem| {
+    lines.extend(problems.iter().filter(|problem| is_own_problem(problem)).map(|problem| {
         match &problem.remedy {
             // The first line already describes the problem.
             Some(remedy) if distrust == Distrust::Isolated && problem.is(ProblemKind::Isolated) => {
@@ -145,12 +126,6 @@ pub(crate) fn doubt_line(doubt: &DoubtView, view: &View, terminal: &Terminal) ->
     terminal.wrap(&format!("{title}  {} {why}, so it is in doubt and owns no key", view.node), 2)
 }
 
-/// Whether a problem is about the node that reports it, or about its seeds, and not about another
-/// member.
-fn is_own(problem: &Problem) -> bool {
-    problem.about.is_none() || problem.kind.starts_with("seed_")
-}
-
 /// A problem, and below it what to do.
 pub(crate) fn explain(problem: &Problem, terminal: &Terminal) -> String {
     let (text, remedy) = (&problem.message, problem.remedy.as_deref());
@@ -171,7 +146,7 @@ pub(crate) fn with_remedy(problem: &str, remedy: Option<&str>, terminal: &Termin
 pub(crate) mod tests {
     use std::collections::BTreeMap;
 
-    use headcount::view::AccusationView;
+    use headcount::view::{AccusationView, MemberView};
 
     use super::*;
 

@@ -7,7 +7,7 @@ use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 use headcount::{Problem, ProblemKind};
 
 use crate::api::UNKNOWN_LEVEL;
-use crate::assessment::{Counts, State, is_alone_since_start, is_sure, replaced_count};
+use crate::assessment::{Assessment, Counts, State, is_alone_since_start, is_sure, replaced_count};
 use crate::client::source::SourceArgs;
 use crate::commands::releases::{self, Releases};
 use crate::commands::voter_lists;
@@ -15,7 +15,6 @@ use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
 use crate::show::names::ranges;
-use crate::show::overview::Verdict;
 use crate::show::state::sentence;
 use crate::show::summary::{self, agreement, distrust, with_remedy};
 use crate::show::terminal::{Colour, Terminal};
@@ -162,7 +161,7 @@ pub(crate) fn text(
         None => level,
     };
     let colour = match title {
-        "HEALTHY" if Verdict::of(view).tone == State::Up => Colour::Green,
+        "HEALTHY" if Assessment::of(view).severity() == State::Up => Colour::Green,
         "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" | UNKNOWN_LEVEL => Colour::Yellow,
         _ => Colour::Red,
     };

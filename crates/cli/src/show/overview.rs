@@ -1,20 +1,19 @@
-//! The verdict on a view, and its words. Commands and the agent's page both show this one.
-//!
-//! It depends on nothing but the view, so that a command can judge the view of an older agent.
+//! The assessment of a view in one sentence, and the next step. Commands and the agent's page both
+//! show it.
 
 use headcount::text::shell_operand;
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 
-use crate::assessment::{Counts, Distrust, State, having, partition, unreachable_in};
+use crate::assessment::{Assessment, Counts, State, having, unreachable_in};
 use crate::show::format::{list, plural};
 
-/// A verdict names at most this many members of one state.
+/// An overview names at most this many members of one state.
 const NAMES_MAX: usize = 3;
 
-/// The most serious finding in a view.
+/// The most serious finding in a view, in words.
 #[derive(Debug, Serialize)]
-pub(crate) struct Verdict {
+pub(crate) struct Overview {
     /// The state whose colour it has: down, suspect or up.
     pub(crate) tone: State,
     pub(crate) text: String,
@@ -23,68 +22,65 @@ pub(crate) struct Verdict {
     pub(crate) next: Option<String>,
 }
 
-impl Verdict {
-    pub(crate) fn of(view: &View) -> Verdict {
-        if let Some(distrust) = Distrust::of(view) {
-            return Verdict { tone: State::Down, text: distrust.sentence(view), next: None };
-        }
-        match Counts::of(view) {
-            Counts { all, unreachable: 0, suspect: 0, down: 0, .. } => Verdict::all_up(view, all),
-            counts => Verdict::trouble(view, counts),
+impl Overview {
+    pub(crate) fn of(view: &View) -> Overview {
+        let assessment = Assessment::of(view);
+        Overview {
+            tone: assessment.severity(),
+            text: sentence(assessment, view),
+            next: next_command(assessment).map(|command| format!("headcount {command}")),
         }
     }
+}
 
-    fn trouble(view: &View, Counts { unreachable, suspect, down, .. }: Counts) -> Verdict {
-        let tone = if down > 0 { State::Down } else { State::Suspect };
-        let parts = [(State::Down, down), (State::Suspect, suspect)].into_iter();
-        let parts = parts.filter(|(_, count)| *count > 0);
-        let word = |state: State| match (state, partition(view)) {
-            (State::Down, Some(_)) => "listed as down",
-            _ => state.word(),
-        };
-        let mut parts: Vec<_> =
-            parts.map(|(state, count)| who_is(having(view, state), word(state), count)).collect();
-        parts.extend(
-            (unreachable > 0).then(|| who_is(unreachable_in(view), "unreachable", unreachable)),
-        );
-        if partition(view).is_some() {
-            let text = format!("Probably a network partition: {}", parts.join("; "));
-            return Verdict { tone: State::Down, text, next: Some("headcount doctor".to_owned()) };
+fn sentence(assessment: Assessment<'_>, view: &View) -> String {
+    match assessment {
+        Assessment::Distrusted(distrust) => distrust.sentence(view),
+        Assessment::Partition => {
+            format!("Probably a network partition: {}", not_up(view, "listed as down"))
         }
-        let next = match having(view, tone).chain(unreachable_in(view)).next() {
-            Some(member) if down <= 1 => {
-                format!("headcount explain {}", shell_operand(&member.name))
-            }
-            _ => "headcount health".to_owned(),
-        };
-        Verdict { tone, text: parts.join("; "), next: Some(next) }
-    }
-
-    fn all_up(view: &View, all: usize) -> Verdict {
-        let text = match all {
-            1 => format!("{} is up, and the only member", view.node),
-            2 => "Both members are up".to_owned(),
-            _ => format!("All {all} members are up"),
-        };
-        let (flaw, command) = if !view.problems.is_empty() {
-            (format!("with {}", plural(view.problems.len() as u64, "problem")), "doctor".to_owned())
-        } else if let Some(member) = having(view, State::Impaired).next() {
-            let name = &member.name;
+        Assessment::NotAllUp { .. } => not_up(view, State::Down.word()),
+        Assessment::Problems(count) => {
+            format!("{}, with {}", all_up(view), plural(count as u64, "problem"))
+        }
+        Assessment::Impaired(member) => {
             let conditions = member.conditions().join(", ");
-            (
-                format!("but {name} needs attention: {conditions}"),
-                format!("explain {}", shell_operand(name)),
-            )
-        } else if view.agree < view.of {
-            // The text omits the disagreement, because the convergence verdict is shown beside it.
-            let next = Some("headcount view --census".to_owned());
-            return Verdict { tone: State::Suspect, text, next };
-        } else {
-            return Verdict { tone: State::Up, text, next: None };
-        };
-        let next = Some(format!("headcount {command}"));
-        Verdict { tone: State::Suspect, text: format!("{text}, {flaw}"), next }
+            format!("{}, but {} needs attention: {conditions}", all_up(view), member.name)
+        }
+        // The sentence omits a disagreement, because the convergence is shown beside it.
+        Assessment::ViewsDiffer | Assessment::Healthy => all_up(view),
     }
+}
+
+fn next_command(assessment: Assessment<'_>) -> Option<String> {
+    match assessment {
+        Assessment::Distrusted(_) | Assessment::Healthy => None,
+        Assessment::Partition | Assessment::Problems(_) => Some("doctor".to_owned()),
+        Assessment::NotAllUp { first: Some(member), .. } | Assessment::Impaired(member) => {
+            Some(format!("explain {}", shell_operand(&member.name)))
+        }
+        Assessment::NotAllUp { first: None, .. } => Some("health".to_owned()),
+        Assessment::ViewsDiffer => Some("view --census".to_owned()),
+    }
+}
+
+fn all_up(view: &View) -> String {
+    match Counts::of(view).all {
+        1 => format!("{} is up, and the only member", view.node),
+        2 => "Both members are up".to_owned(),
+        all => format!("All {all} members are up"),
+    }
+}
+
+/// Who is down, suspect and unreachable.
+fn not_up(view: &View, down_word: &str) -> String {
+    let Counts { unreachable, suspect, down, .. } = Counts::of(view);
+    let parts = [
+        (down > 0).then(|| who_is(having(view, State::Down), down_word, down)),
+        (suspect > 0).then(|| who_is(having(view, State::Suspect), State::Suspect.word(), suspect)),
+        (unreachable > 0).then(|| who_is(unreachable_in(view), "unreachable", unreachable)),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
 /// Names or counts the members of one state. The view may list fewer than `count`.
@@ -125,14 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn distrust_reads_the_same_in_the_verdict_and_on_the_terminal() {
+    fn distrust_reads_the_same_in_the_overview_and_on_the_terminal() {
         for (view, title, what) in [
             (View { joined: false, ..well() }, "NOT JOINED", "is not part of"),
             (troubled("stalled"), "STALLED", "does not keep up with"),
             (troubled("isolated"), "ISOLATED", "has no contact with any other member of"),
             (troubled("not_reached"), "NOT REACHED", "is reached by no member of"),
         ] {
-            let Verdict { tone, text, next } = Verdict::of(&view);
+            let Overview { tone, text, next } = Overview::of(&view);
             assert_eq!(text, format!("n1 {what} the cluster shop"));
             assert_eq!((tone, next, is_sure(&view)), (State::Down, None, false));
             let shown = heading(&view, &Terminal::PLAIN);
@@ -141,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_and_its_next_step_name_the_most_serious_problem() {
+    fn the_overview_and_its_next_step_name_the_most_serious_problem() {
         use State::{Down, Suspect, Up};
         let mut recovering = well();
         recovering.members[1].recovering = true;
@@ -172,9 +168,9 @@ mod tests {
             (last, Down, "b is down", Some("explain b")),
             (View { failed_lately: 1, ..well() }, Down, "1 member is down", Some("health")),
         ] {
-            let verdict = Verdict::of(&view);
-            assert!(verdict.tone == tone && verdict.text.ends_with(end), "{verdict:?}");
-            assert_eq!(verdict.next, next.map(|command| format!("headcount {command}")));
+            let overview = Overview::of(&view);
+            assert!(overview.tone == tone && overview.text.ends_with(end), "{overview:?}");
+            assert_eq!(overview.next, next.map(|command| format!("headcount {command}")));
         }
     }
 
@@ -182,7 +178,7 @@ mod tests {
     fn unreachable_members_do_not_count_as_up() {
         let mut cut = well();
         cut.members[1].unreachable = true;
-        assert_eq!(Verdict::of(&cut).text, "n2 is unreachable");
+        assert_eq!(Overview::of(&cut).text, "n2 is unreachable");
         assert!(
             heading(&cut, &Terminal::PLAIN).contains("2 members  1 up  1 unreachable  0 suspect")
         );

@@ -1,4 +1,4 @@
-//! The view with its verdict and its words. The scripts of the page draw these, and judge nothing
+//! The view with its overview and its words. The scripts of the page draw these, and judge nothing
 //! themselves.
 
 use headcount::view::{MemberView, View};
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::api::groups::GroupView;
 use crate::assessment::{Counts, State, is_sure, is_unreachable, successor};
-use crate::show::overview::Verdict;
+use crate::show::overview::Overview;
 use crate::show::state::{SUSPECT_ADVICE, accusers, happened, reason_of};
 use crate::show::summary::agreement;
 
@@ -16,7 +16,7 @@ const BOUND_MAX: f64 = 0.25;
 /// What the page shows. It changes with the scripts, and is no part of the API.
 #[derive(Serialize)]
 pub(crate) struct PageView {
-    verdict: Verdict,
+    verdict: Overview,
     /// Whether the node's view can be trusted.
     sure: bool,
     counts: Counts,
@@ -48,7 +48,7 @@ impl PageView {
         let head = GroupView::COLUMNS.map(str::to_owned).to_vec();
         PageView {
             groups: [head].into_iter().chain(groups.iter().flat_map(GroupView::rows)).collect(),
-            verdict: Verdict::of(&view),
+            verdict: Overview::of(&view),
             sure: is_sure(&view),
             counts: Counts::of(&view),
             agreement: agreement_with_bound(&view),

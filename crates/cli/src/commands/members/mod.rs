@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::filter::Filter;
 use crate::output;
 use crate::show::command::with_flags;
-use crate::show::overview::Verdict;
+use crate::show::overview::Overview;
 use crate::show::summary;
 use crate::show::terminal::{Terminal, columns};
 use table::Selection;
@@ -101,7 +101,7 @@ fn text(args: &Args, source: &Source, found: &mut ViewWithVitals, terminal: &Ter
     let doubt = summary::doubt(doubt.as_ref(), view, terminal);
     let next = match doubt {
         Some(_) if is_sure(view) => Some("headcount doctor".to_owned()),
-        _ => Verdict::of(view).next,
+        _ => Overview::of(view).next,
     };
     let next = next
         .filter(|_| args.filter.is_empty())

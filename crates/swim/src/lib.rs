@@ -136,9 +136,9 @@ pub use detector::outputs::Link;
 pub use engine::Engine;
 pub use engine::commands::own::{Error, Identity};
 #[doc(hidden)]
-pub use engine::contact::hosts::MemberEnd;
-#[doc(hidden)]
 pub use engine::incoming::facts::StoredFacts;
+#[doc(hidden)]
+pub use engine::queries::presence::MemberEnd;
 #[doc(hidden)]
 pub use engine::queries::snapshots::Snapshots;
 pub use event::census::Census;

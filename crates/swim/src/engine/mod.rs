@@ -18,7 +18,7 @@
 
 mod apply;
 pub(crate) mod commands;
-pub(crate) mod contact;
+mod contact;
 pub(crate) mod incoming;
 mod outgoing;
 pub(crate) mod queries;

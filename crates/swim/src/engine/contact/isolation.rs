@@ -1,4 +1,4 @@
-//! Whether this node is isolated: it expects other members, and is in contact with none.
+//! Whether this node is isolated: it expects other members, and hears none.
 //!
 //! ```text
 //!   no heartbeat for 3 periods ──> Isolated ─┬─ a heartbeat ──────────────────> Reconnected
@@ -8,61 +8,80 @@
 //! failed in the silence. An agent that hears its own sessions is not isolated, because it still
 //! judges members.
 
-use headcount_state::Time;
+use std::time::Duration;
 
-use crate::detector::FailureDetector;
-use crate::engine::Engine;
+use headcount_state::{MemberId, Time};
+
+use super::{CRASH_DETECTION_TIMES, silence_limit};
 use crate::event::Event;
-use crate::view::partition::IsolationEnd;
+use crate::shared::SharedState;
+use crate::shared::context::Context;
+use crate::timers::Timer;
 
+/// Many parts read `isolated` and `last_heard`, so the engine keeps these two in [`SharedState`].
 #[derive(Debug, Default)]
-pub(in crate::engine) struct Isolation {
+pub(crate) struct Isolation {
     /// [`Event::Isolated`] has not been followed by [`Event::Reconnected`] yet.
     is_reported: bool,
     /// Until then the current silence is no isolation, because this node stood still itself.
     grace: Option<Time>,
 }
 
-impl Engine {
+impl Isolation {
     /// After a stall of this node. The peers may have been paused too, so they get a period to
     /// answer. That happens once in each silence, so that a node that keeps stalling still reports
     /// its isolation.
-    pub(in crate::engine) fn postpone_isolation(&mut self, now: Time) {
-        if !self.shared.isolated {
-            self.isolation.grace.get_or_insert(now + self.shared.config.period);
+    pub(crate) fn postpone(&mut self, shared: &SharedState, now: Time) {
+        if !shared.isolated {
+            self.grace.get_or_insert(now + shared.config.period);
         }
     }
 
-    /// Once per period. `is_silent`: this node has heard nobody for too long.
-    pub(in crate::engine) fn check_isolation(&mut self, now: Time, is_silent: bool) {
-        let is_silent = is_silent && self.isolation.grace < Some(now);
-        let expects_others = !self.shared.peers.is_empty()
-            || (self.shared.table.occupancy().roster > 0
-                && (self.shared.independent_members().1 > 0
-                    || self.reconnect.misses_seed(&self.shared.at(now))));
-        self.shared.isolated = self.shared.table.is_member() && is_silent && expects_others;
-        if self.shared.isolated && !std::mem::replace(&mut self.isolation.is_reported, true) {
-            self.events.push_back(Event::Isolated);
-        }
-        if !self.shared.isolated {
-            self.detect(now, FailureDetector::end_isolation);
-        }
+    /// Whether this node is isolated now. `misses_others`: a member other than a session is missing,
+    /// or a seed.
+    pub(crate) fn is_isolated(
+        &self,
+        cx: &Context<'_>,
+        has_probed_in_vain: bool,
+        misses_others: impl FnOnce() -> bool,
+    ) -> bool {
+        let is_postponed = self.grace.is_some_and(|until| until >= cx.now);
+        let is_silent = cx.now.since(cx.last_heard) > silence_limit(cx.config);
+        let expects_others =
+            !cx.peers.is_empty() || (cx.table.occupancy().roster > 0 && misses_others());
+        cx.table.is_member() && is_silent && has_probed_in_vain && !is_postponed && expects_others
     }
 
-    /// A frame of another process has arrived.
-    pub(in crate::engine) fn end_silence(&mut self, now: Time) {
-        let silence = now.since(self.shared.last_heard);
-        self.detect(now, FailureDetector::silence_ends);
-        self.shared.last_heard = now;
-        self.isolation.grace = None;
-        if std::mem::take(&mut self.isolation.is_reported) {
-            self.events.push_back(Event::Reconnected);
-        }
-        if std::mem::take(&mut self.shared.isolated) {
-            if silence > self.shared.config.detection_time {
-                self.view.isolation_end = IsolationEnd::at(now);
-            }
-            self.detect(now, FailureDetector::end_isolation);
-        }
+    /// This node is isolated. Returns an event once in each silence.
+    pub(crate) fn report(&mut self) -> Option<Event> {
+        (!std::mem::replace(&mut self.is_reported, true)).then_some(Event::Isolated)
     }
+
+    /// A frame of another process has arrived. Returns an event if the isolation was reported.
+    pub(crate) fn end_silence(&mut self) -> Option<Event> {
+        self.grace = None;
+        std::mem::take(&mut self.is_reported).then_some(Event::Reconnected)
+    }
+}
+
+/// Sets the next check of the view earlier if an isolation can begin before it. So the isolation is
+/// reported as soon as it begins, not up to a period later.
+pub(crate) fn schedule_check(cx: &mut Context<'_>) {
+    let isolated_at = cx.last_heard + silence_limit(cx.config) + Duration::from_micros(1);
+    let is_earlier = cx.timers.get(Timer::ViewCheck).is_some_and(|check| isolated_at < check);
+    if isolated_at > cx.now && is_earlier {
+        cx.timers.set(Timer::ViewCheck, Some(isolated_at));
+    }
+}
+
+/// Whether a refused connection shows that a process has ended. For an isolated node, it may come
+/// from a firewall. The exception is a silence that began with a proven crash, because the crashes
+/// just after it get no proof.
+pub(crate) fn trusts_refusals(
+    shared: &SharedState,
+    is_proven_dead: impl Fn(MemberId) -> bool,
+) -> bool {
+    let lately = shared.last_heard - shared.config.detection_time * CRASH_DETECTION_TIMES;
+    let mut lost = shared.lost.latest().take_while(|(_, at)| *at >= lately);
+    !shared.isolated || lost.any(|(id, _)| is_proven_dead(id))
 }

@@ -13,6 +13,7 @@ use headcount_health::PeerHeartbeat;
 use headcount_state::{MemberId, Standing, Status, Time, Update};
 use headcount_wire::{Body, DatagramMessage, DecodeError, Heartbeat, Process, Target, Will};
 
+use crate::detector::FailureDetector;
 use crate::detector::observers::query::Query;
 use crate::detector::records::investigation::Opinion;
 use crate::engine::Engine;
@@ -22,6 +23,7 @@ use crate::shared::context::own_record;
 use crate::shared::hosts::has_only_own_sessions;
 use crate::shared::outbox::{Outgoing, Tunnel};
 use crate::shared::pings::{Ack, Purpose, RelayFor, Via};
+use crate::view::partition::IsolationEnd;
 
 /// How a datagram arrived, and from which address. The address says nothing about who sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -357,10 +359,26 @@ impl Engine {
             let warning = vitals.map_or(0, |vitals| vitals.warning);
             let latest = PeerHeartbeat { at: now, life, seq, load, uptime, warning, view };
             self.shared.heartbeats.record(sender.id, latest);
-            self.note_host_contact(now, sender.id);
+            self.host_contact.frame_arrived(&self.shared, now, sender.id);
             self.spread.follow_view_in_back_off(&mut self.shared.at(now), sender.id, view);
         }
         is_known
+    }
+
+    /// A frame of another process has arrived.
+    fn end_silence(&mut self, now: Time) {
+        let silence = now.since(self.shared.last_heard);
+        self.detect(now, FailureDetector::silence_ends);
+        self.shared.last_heard = now;
+        if let Some(event) = self.isolation.end_silence() {
+            self.events.push_back(event);
+        }
+        if std::mem::take(&mut self.shared.isolated) {
+            if silence > self.shared.config.detection_time {
+                self.view.isolation_end = IsolationEnd::at(now);
+            }
+            self.detect(now, FailureDetector::end_isolation);
+        }
     }
 
     /// An ack arrived: hands it to the part of the engine that asked for the ping.
@@ -372,7 +390,7 @@ impl Engine {
         facts_hash: u32,
     ) {
         let ping = self.shared.pings.answered(ack);
-        self.note_host_ack(ack, ping.map(|ping| ping.sent));
+        self.host_contact.ack_arrived(&self.shared, ack, ping.map(|ping| ping.sent));
         let Some(ping) = ping else { return };
         if ack.via == Via::Relay {
             tracing::debug!(

@@ -1,5 +1,6 @@
 //! What the user reads: answers to queries, snapshots of the members, and events.
 
 mod inspect;
+pub(crate) mod presence;
 pub(super) mod report;
 pub(crate) mod snapshots;

@@ -5,22 +5,17 @@
 //!   when a record expires       forgets it
 //! ```
 
-use std::time::Duration;
-
 use headcount_state::{MemberId, OwnChange, Time};
 
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
+use crate::engine::contact::{isolation, silence_limit};
 use crate::event::Event;
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::own_record;
 use crate::spread::dissemination::Priority;
 use crate::timers::Timer;
 use crate::view::agreement::AGREEMENT_PERIODS;
-
-/// A node that knows other members is isolated if it hears none of them for this many of its
-/// longest periods.
-pub(in crate::engine) const ISOLATED_PERIODS: u32 = 3;
 
 /// A node that was out of contact yields its name for this many periods. It learns of a successor
 /// from its first table exchange, which takes far less.
@@ -32,13 +27,13 @@ impl Engine {
     /// before it sends anything.
     pub(in crate::engine) fn wake(&mut self, now: Time) {
         if let Some(stall) = self.detector.stall(now, &self.shared.timers) {
-            self.postpone_isolation(now);
+            self.isolation.postpone(&self.shared, now);
             if self.has_observers() {
                 self.detect(now, |detector, cx| detector.quarantine(cx, stall));
             }
         }
         let silence = now.since(self.shared.last_heard);
-        if silence > self.shared.config.longest_period() * ISOLATED_PERIODS {
+        if silence > silence_limit(&self.shared.config) {
             self.expect_successor(now);
         }
         if silence >= self.shared.config.limits.grave_ttl && !self.shared.peers.is_empty() {
@@ -84,19 +79,14 @@ impl Engine {
     /// Once per period: checks whether this node is isolated, and reports what has changed in its
     /// view.
     pub(in crate::engine) fn check_view(&mut self, now: Time) {
-        let patience = self.shared.config.longest_period() * ISOLATED_PERIODS;
         let period = self.shared.config.period;
         self.shared.at(now).repeat_after(Timer::ViewCheck, period);
-        // An isolation is reported as soon as it begins, not up to a period later.
-        let isolated_at = self.shared.last_heard + patience + Duration::from_micros(1);
-        if isolated_at > now && Some(isolated_at) < self.shared.timers.get(Timer::ViewCheck) {
-            self.shared.timers.set(Timer::ViewCheck, Some(isolated_at));
-        }
+        isolation::schedule_check(&mut self.shared.at(now));
 
-        let is_silent = self.shared.last_heard + patience < now
-            && self.detector.has_probed_in_vain(&self.shared.at(now));
-        self.check_isolation(now, is_silent);
-        self.check_host_contact(now);
+        self.check_isolation(now);
+        if let Some(tunnel) = self.host_contact.count_period(&self.shared, now) {
+            self.host_contact.ping_hosts(&mut self.shared.at(now), tunnel);
+        }
         let (live, missing) = self.shared.independent_members();
         if missing >= live {
             self.expect_successor(now);
@@ -106,7 +96,7 @@ impl Engine {
         self.expire_parameter_difference(now);
         self.facts.members.expire(now, self.shared.config.missing_ttl);
 
-        self.report_partitions(now, patience);
+        self.report_partitions(now, silence_limit(&self.shared.config));
         if self.detect(now, FailureDetector::watch_name_owner) {
             self.forget_stale_members(now);
         }
@@ -133,6 +123,20 @@ impl Engine {
         self.follow_wills(now);
         self.follow_wall_clock(now);
         self.report_capacity_warnings();
+    }
+
+    fn check_isolation(&mut self, now: Time) {
+        let (_, missing) = self.shared.independent_members();
+        let cx = self.shared.at(now);
+        let has_probed_in_vain = self.detector.has_probed_in_vain(&cx);
+        let misses_others = || missing > 0 || self.reconnect.misses_seed(&cx);
+        self.shared.isolated = self.isolation.is_isolated(&cx, has_probed_in_vain, misses_others);
+
+        if self.shared.isolated {
+            self.events.extend(self.isolation.report());
+        } else {
+            self.detect(now, FailureDetector::end_isolation);
+        }
     }
 
     /// Forgets expired records.

@@ -109,6 +109,7 @@
 //! ```
 
 mod config;
+mod contact;
 mod detector;
 mod engine;
 mod event;

@@ -11,10 +11,14 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 const LAYERS: &str = "\
 crates/swim/src
     engine
-    detector spread stream_protocol quorum facts reconnect leave store_news view will
+    contact detector spread stream_protocol quorum facts reconnect leave store_news view will
     shared event
     lifecycle member
     config logging stats timers transport
+
+crates/swim/src/engine
+    incoming outgoing commands queries upkeep
+    apply
 
 crates/swim/src/detector
     inputs outputs

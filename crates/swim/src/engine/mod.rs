@@ -18,7 +18,6 @@
 
 mod apply;
 pub(crate) mod commands;
-mod contact;
 pub(crate) mod incoming;
 mod outgoing;
 pub(crate) mod queries;
@@ -33,10 +32,10 @@ use rand::RngExt;
 
 use crate::config::settings::{GossipMode, Settings};
 use crate::config::{self, Config, MISSING_TTL_MAX};
+use crate::contact::hosts::HostContact;
+use crate::contact::isolation::Isolation;
 use crate::detector::FailureDetector;
 use crate::engine::commands::own::{Error, Identity, check_size};
-use crate::engine::contact::hosts::HostContact;
-use crate::engine::contact::isolation::Isolation;
 use crate::engine::queries::report::RefutedVerdicts;
 use crate::event::Event;
 use crate::facts::ClusterFacts;

@@ -1,13 +1,13 @@
-//! What the node's `presence` asks: whether this node has [contact](crate::engine::contact), and which of the
-//! silent members may still run.
+//! What the node's `presence` asks: whether this node has [contact](crate::contact), and which of
+//! the silent members may still run.
 
 use std::net::SocketAddr;
 
 use headcount_state::sort::set_of;
 use headcount_state::{MemberId, Name, Reason, Status, Time};
 
+use crate::contact::isolation;
 use crate::engine::Engine;
-use crate::engine::contact::isolation;
 
 /// What shows that a member's process has ended, or does not count any more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

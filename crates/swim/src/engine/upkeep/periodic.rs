@@ -7,9 +7,9 @@
 
 use headcount_state::{MemberId, OwnChange, Time};
 
+use crate::contact::{isolation, silence_limit};
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
-use crate::engine::contact::{isolation, silence_limit};
 use crate::event::Event;
 use crate::lifecycle::LifeCycle;
 use crate::shared::context::own_record;

@@ -29,14 +29,45 @@ struct Envelope<'a> {
 }
 
 impl Engine {
+    /// A peer opened a stream to this node. `None` if too many streams are open: drop the
+    /// connection.
+    pub fn stream_accepted(&mut self, now: Time, from: SocketAddr) -> Option<StreamId> {
+        self.wake(now);
+        let id = self.shared.streams.insert(Role::Serve, from);
+        self.shared.stats.streams_refused += u64::from(id.is_none());
+        id
+    }
+
+    /// A frame has arrived on a stream. `frame` does not include its length prefix.
+    pub fn stream_frame(&mut self, now: Time, id: StreamId, frame: &[u8]) {
+        self.wake(now);
+        self.shared.stats.stream_bytes_received += frame.len() as u64;
+        let Some((role, address)) = self.shared.streams.get(id) else { return };
+        match FrameMessage::decode(self.shared.config.cluster, frame, Some(&self.attributes)) {
+            Ok(message) => {
+                logging::frame_received(
+                    &self.shared.table,
+                    &message.frame,
+                    message.heartbeat.sender.id,
+                    address,
+                );
+                self.hear_frame(now, role, address, &message);
+                self.receive_frame(now, id, address, message);
+            }
+            Err(error) => {
+                self.count_refused(&error);
+                if let Some(error) =
+                    self.stream_handlers.invalid_frame(&self.shared.at(now), id, frame, &error)
+                {
+                    self.end_stream(now, id, Some(error));
+                }
+            }
+        }
+        self.update_timers(now);
+    }
+
     /// Takes note of the sender of a frame.
-    pub(in crate::engine) fn hear_frame(
-        &mut self,
-        now: Time,
-        role: Role,
-        address: SocketAddr,
-        frame: &FrameMessage,
-    ) {
+    fn hear_frame(&mut self, now: Time, role: Role, address: SocketAddr, frame: &FrameMessage) {
         let sender = frame.heartbeat.sender;
         self.reconnect.heard(address, sender, self.shared.own);
         if sender == self.shared.own {
@@ -58,7 +89,7 @@ impl Engine {
         }
     }
 
-    pub(in crate::engine) fn receive_frame(
+    fn receive_frame(
         &mut self,
         now: Time,
         id: StreamId,

@@ -1,4 +1,4 @@
-//! Streams: the driver's calls, the frames to send, and what follows from a stream's end.
+//! Streams: which to open, the frames to send, and what follows from a stream's end.
 
 use std::net::SocketAddr;
 
@@ -21,15 +21,6 @@ impl Engine {
         self.shared.streams.next_to_open()
     }
 
-    /// A peer opened a stream to this node. `None` if too many streams are open: drop the
-    /// connection.
-    pub fn stream_accepted(&mut self, now: Time, from: SocketAddr) -> Option<StreamId> {
-        self.wake(now);
-        let id = self.shared.streams.insert(Role::Serve, from);
-        self.shared.stats.streams_refused += u64::from(id.is_none());
-        id
-    }
-
     /// What to do next with an open stream.
     pub fn stream_next(&mut self, now: Time, id: StreamId) -> StreamStep {
         let step = self.next_step(now, id);
@@ -42,34 +33,6 @@ impl Engine {
             }
         }
         step
-    }
-
-    /// A frame has arrived on a stream. `frame` does not include its length prefix.
-    pub fn stream_frame(&mut self, now: Time, id: StreamId, frame: &[u8]) {
-        self.wake(now);
-        self.shared.stats.stream_bytes_received += frame.len() as u64;
-        let Some((role, address)) = self.shared.streams.get(id) else { return };
-        match FrameMessage::decode(self.shared.config.cluster, frame, Some(&self.attributes)) {
-            Ok(message) => {
-                logging::frame_received(
-                    &self.shared.table,
-                    &message.frame,
-                    message.heartbeat.sender.id,
-                    address,
-                );
-                self.hear_frame(now, role, address, &message);
-                self.receive_frame(now, id, address, message);
-            }
-            Err(error) => {
-                self.count_refused(&error);
-                if let Some(error) =
-                    self.stream_handlers.invalid_frame(&self.shared.at(now), id, frame, &error)
-                {
-                    self.end_stream(now, id, Some(error));
-                }
-            }
-        }
-        self.update_timers(now);
     }
 
     /// A stream could not be opened, or ended before the engine closed it.

@@ -81,7 +81,7 @@ mod tests {
 
     use super::*;
     use crate::config::Config;
-    use crate::engine::own::Identity;
+    use crate::engine::commands::own::Identity;
     use crate::shared::context::own_record;
 
     const MEMBERS: u64 = 10_000;

@@ -1,5 +1,5 @@
-//! Judges a view: the state of each member, whether to trust the view, and whether its node is
-//! alone.
+//! Judges views: the state of each member, whether to trust a view, whether its node is alone, its
+//! most serious finding, and whether the views of several nodes agree.
 //!
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
 //! rules read only what a node reports, so that a command can judge the view of an older agent.
@@ -11,6 +11,7 @@ mod counts;
 mod distrust;
 mod history;
 mod link;
+mod name_order;
 mod overall;
 mod problems;
 mod state;
@@ -27,7 +28,8 @@ pub(crate) use counts::{Counts, having, unreachable_in};
 pub(crate) use distrust::{Distrust, is_sure, is_unreachable, partition};
 pub(crate) use history::Transition;
 pub(crate) use link::LinkFault;
+pub(crate) use name_order::{natural, sorted};
 pub(crate) use overall::Assessment;
 pub(crate) use problems::{general_problems, is_own_problem, lossy_peers};
 pub(crate) use state::{State, is_refused, replaced_count, successor};
-pub(crate) use views::{Entry, Row, Seen, Views, sorted};
+pub(crate) use views::{Entry, Row, Seen, Sighting, Views};

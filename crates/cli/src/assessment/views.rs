@@ -1,4 +1,4 @@
-//! The who-sees-whom table: the views of many nodes, with equal views in one row.
+//! Compares the views of many nodes. `show/views` has their text and their JSON.
 //!
 //! Two views are equal if they have the same live members, each with the same status, serving state
 //! and tags. A member that has failed, has left or is unknown is simply not live: such records
@@ -7,12 +7,15 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use headcount::Member;
 use headcount::view::{CensusView, MemberView, View};
-use serde::{Serialize, Serializer};
+use headcount::{Member, Serving, Status};
+use serde::Serialize;
 
-use crate::assessment::{Convergence, Evidence, partition};
-use crate::show::names::natural;
+use super::convergence::{Convergence, Evidence};
+use super::distrust::partition;
+use super::name_order::{natural, sorted};
+use super::state::State;
+use super::status::parse_status;
 
 type Tags = BTreeMap<String, String>;
 
@@ -20,7 +23,7 @@ type Tags = BTreeMap<String, String>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seen<'a> {
     pub(crate) name: &'a str,
-    /// `alive`, `suspect`, `failed` or `left`.
+    /// As the observer has sent it, so possibly a status that this release does not know.
     pub(crate) status: &'a str,
     pub(crate) serving: &'a str,
     pub(crate) tags: &'a Tags,
@@ -48,17 +51,17 @@ impl<'a> From<&'a Member> for Seen<'a> {
 }
 
 /// What an observer says about a member. Only a live member has a serving state and tags.
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Entry {
-    name: String,
-    pub(crate) status: String,
-    pub(crate) serving: Option<String>,
-    pub(crate) tags: Tags,
+    pub(crate) name: String,
+    status: String,
+    serving: Option<String>,
+    tags: Tags,
 }
 
 impl Entry {
     fn new(seen: Seen<'_>) -> Entry {
-        let live = matches!(seen.status, "alive" | "suspect");
+        let live = parse_status(seen.status).is_some_and(Status::is_live);
         Entry {
             name: seen.name.to_owned(),
             status: seen.status.to_owned(),
@@ -67,7 +70,7 @@ impl Entry {
         }
     }
 
-    fn unknown(name: &str) -> Entry {
+    pub(crate) fn unknown(name: &str) -> Entry {
         Entry::new(Seen {
             name,
             status: "unknown",
@@ -77,7 +80,11 @@ impl Entry {
         })
     }
 
-    pub(crate) fn is_live(&self) -> bool {
+    fn status(&self) -> Option<Status> {
+        parse_status(&self.status)
+    }
+
+    fn is_live(&self) -> bool {
         self.serving.is_some()
     }
 
@@ -103,25 +110,49 @@ pub(crate) struct Row<'a> {
     gone: &'a BTreeSet<usize>,
 }
 
+impl Row<'_> {
+    /// The number of members that are alive or suspect.
+    pub(crate) fn live_len(&self) -> usize {
+        self.live.len()
+    }
+}
+
+/// How the observers of one row see a member.
+pub(crate) enum Sighting<'a> {
+    /// They do not list the member.
+    Unknown,
+    /// None of them reaches the member.
+    Unreachable,
+    Listed {
+        state: State,
+        /// Some of them do not reach the member.
+        is_partially_reachable: bool,
+        /// The serving state of a live member that does not serve.
+        unusual_serving: Option<&'a str>,
+        /// The tags about which views differ, each with its value in this view.
+        disputed_tags: Vec<(&'a str, Option<&'a String>)>,
+    },
+}
+
 /// The views of many nodes. Equal views and equal entries are stored once.
 #[derive(Debug, Default)]
 pub(crate) struct Views {
-    pub(crate) entries: Vec<Entry>,
+    entries: Vec<Entry>,
     /// The numbers of the entries about each member.
-    pub(crate) members: BTreeMap<String, Vec<usize>>,
+    members: BTreeMap<String, Vec<usize>>,
     /// By the numbers of the entries of live members, ascending.
     groups: BTreeMap<Vec<usize>, Group>,
     /// Nodes without a view, each with the reason.
-    pub(crate) silent: BTreeMap<String, String>,
+    silent: BTreeMap<String, String>,
     /// The side of the network that each observer is on, if the caller controls the network.
     sides: BTreeMap<String, usize>,
     /// For each member, the observers that list it as alive and cannot reach it.
-    pub(crate) unreachable_from: BTreeMap<String, BTreeSet<String>>,
+    unreachable_from: BTreeMap<String, BTreeSet<String>>,
     /// An agent's comparison of view ids. It uses datagrams, so it also counts members that TCP
     /// does not reach.
     census: Option<CensusView>,
     /// Whether the first observer reports a likely partition.
-    pub(crate) may_be_one_side: bool,
+    may_be_one_side: bool,
 }
 
 impl Views {
@@ -132,9 +163,11 @@ impl Views {
         let may_be_one_side = partition(view).is_some();
         let mut views = Views { census, may_be_one_side, ..Views::default() };
         views.add(&view.node, view.members.iter().map(Seen::from));
-        for member in
-            view.members.iter().filter(|it| it.status == "alive" && !it.unreachable_from.is_empty())
-        {
+        let is_cut_off = |member: &&MemberView| {
+            parse_status(&member.status) == Some(Status::Alive)
+                && !member.unreachable_from.is_empty()
+        };
+        for member in view.members.iter().filter(is_cut_off) {
             let reporters = member.unreachable_from.iter().cloned();
             views.unreachable_from.entry(member.name.clone()).or_default().extend(reporters);
         }
@@ -157,7 +190,7 @@ impl Views {
         let mut numbers = Vec::new();
         for seen in members {
             numbers.push(self.number_of(seen));
-            if seen.unreachable && seen.status == "alive" {
+            if seen.unreachable && parse_status(seen.status) == Some(Status::Alive) {
                 self.unreachable_from
                     .entry(seen.name.to_owned())
                     .or_default()
@@ -183,6 +216,26 @@ impl Views {
         self.sides.insert(observer.to_owned(), side);
     }
 
+    /// The members that some view lists.
+    pub(crate) fn member_names(&self) -> impl Iterator<Item = &String> {
+        self.members.keys()
+    }
+
+    /// The nodes without a view, each with the reason.
+    pub(crate) fn silent(&self) -> &BTreeMap<String, String> {
+        &self.silent
+    }
+
+    /// For each member, the observers that list it as alive and cannot reach it.
+    pub(crate) fn unreachable_from(&self) -> &BTreeMap<String, BTreeSet<String>> {
+        &self.unreachable_from
+    }
+
+    /// Whether the first observer reports a likely partition.
+    pub(crate) fn may_be_one_side(&self) -> bool {
+        self.may_be_one_side
+    }
+
     /// The number of different views.
     pub(crate) fn distinct(&self) -> usize {
         self.groups.len()
@@ -202,7 +255,7 @@ impl Views {
     }
 
     /// Whether there is one view, and every member that is live in it holds it. Scripts wait for
-    /// this. Text shows the verdict instead, which also asks whether the view is right.
+    /// this. Text shows [`Convergence`] instead, which also asks whether the view is right.
     pub(crate) fn is_converged(&self) -> bool {
         self.distinct() == 1 && self.unheard().is_empty()
     }
@@ -249,7 +302,7 @@ impl Views {
         };
         let has_lost = |row: &Row<'_>, name: &str| {
             let cut = self.unreachable_from.get(name);
-            self.entry(row, name).is_some_and(|it| self.entries[it].status == "failed")
+            self.entry(row, name).is_some_and(|entry| entry.status() == Some(Status::Failed))
                 || cut
                     .is_some_and(|cut| row.observers.iter().all(|observer| cut.contains(*observer)))
         };
@@ -299,256 +352,52 @@ impl Views {
     }
 
     /// What a row says about a member. `left` is newer than `failed`, if its observers say both.
-    pub(crate) fn entry(&self, row: &Row<'_>, name: &str) -> Option<usize> {
+    pub(crate) fn entry(&self, row: &Row<'_>, name: &str) -> Option<&Entry> {
         let listed =
             |number: &usize| row.live.binary_search(number).is_ok() || row.gone.contains(number);
         let numbers = self.members.get(name)?.iter().copied().filter(listed);
-        numbers.max_by_key(|number| self.entries[*number].status == "left")
+        let entries = numbers.map(|number| &self.entries[number]);
+        entries.max_by_key(|entry| entry.status() == Some(Status::Left))
     }
-}
 
-pub(crate) fn sorted<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
-    let mut names: Vec<&str> = names.into_iter().map(String::as_str).collect();
-    names.sort_by_cached_key(|name| natural(name));
-    names
-}
-
-/// The JSON form of [`Views`]. Its fields are stable.
-#[derive(Serialize)]
-struct Document<'a> {
-    converged: bool,
-    verdict: &'static str,
-    /// The verdict in words.
-    summary: String,
-    /// The view of the first group.
-    members: Vec<&'a Entry>,
-    /// The largest first.
-    groups: Vec<GroupDocument<'a>>,
-    silent: Vec<SilentDocument<'a>>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    unreachable_from: &'a BTreeMap<String, BTreeSet<String>>,
-}
-
-#[derive(Serialize)]
-struct GroupDocument<'a> {
-    observers: &'a [&'a str],
-    /// Number of members that are alive or suspect.
-    live: usize,
-    /// The members that this group sees differently from the first group.
-    differences: Vec<&'a Entry>,
-}
-
-#[derive(Serialize)]
-struct SilentDocument<'a> {
-    name: &'a str,
-    reason: &'a str,
-}
-
-impl Serialize for Views {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let rows = self.rows();
-        let names = sorted(self.members.keys());
-        let unknown: Vec<Entry> = names.iter().map(|name| Entry::unknown(name)).collect();
-        let first: Vec<Option<usize>> =
-            names.iter().map(|name| self.entry(rows.first()?, name)).collect();
-        let groups = rows.iter().map(|row| {
-            let differences = unknown.iter().zip(&first).filter_map(|(unknown, first)| {
-                let number = self.entry(row, &unknown.name);
-                (number != *first).then(|| number.map_or(unknown, |it| &self.entries[it]))
-            });
-            let differences = differences.collect();
-            GroupDocument { observers: &row.observers, live: row.live.len(), differences }
-        });
-        let silent = sorted(self.silent.keys()).into_iter();
-        let evidence = self.evidence();
-        let document = Document {
-            converged: self.is_converged(),
-            verdict: Convergence::of(evidence).name(),
-            summary: self.summary(evidence),
-            members: first.iter().flatten().map(|number| &self.entries[*number]).collect(),
-            groups: groups.collect(),
-            unreachable_from: &self.unreachable_from,
-            silent: silent
-                .map(|name| SilentDocument { name, reason: &self.silent[name] })
-                .collect(),
+    /// The state of a member in a row, and the reasons for it.
+    pub(crate) fn sighting(&self, row: &Row<'_>, name: &str) -> Sighting<'_> {
+        let Some(entry) = self.entry(row, name) else {
+            return Sighting::Unknown;
         };
-        document.serialize(serializer)
-    }
-}
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::show::terminal::Terminal;
-
-    static NO_TAGS: Tags = Tags::new();
-
-    fn seen<'a>(name: &'a str, status: &'a str) -> Seen<'a> {
-        Seen { name, status, serving: "serving", tags: &NO_TAGS, unreachable: false }
-    }
-
-    /// The views of n0 and the following nodes. `status` gets the numbers of the observer and the
-    /// member.
-    fn cluster(nodes: usize, status: impl Fn(usize, usize) -> &'static str) -> Views {
-        let names: Vec<String> = (0..nodes).map(|number| format!("n{number}")).collect();
-        let mut views = Views::default();
-        for (observer, name) in names.iter().enumerate() {
-            let members = names.iter().enumerate();
-            views.add(name, members.map(|(member, name)| seen(name, status(observer, member))));
-        }
-        views
-    }
-
-    #[test]
-    fn a_partition_has_one_row_and_one_column_for_each_side() {
-        let views = cluster(30, |a, b| if (a < 10) == (b < 10) { "alive" } else { "failed" });
-        let expected = "30 nodes: partitioned into 2 views\n\
-                        seen by  n10-n29  n0-n9\n\
-                        n10-n29  up       down\n\
-                        n0-n9    down     up";
-        assert_eq!(views.text(&Terminal::PLAIN), expected);
-        assert!(!views.is_converged());
-    }
-
-    #[test]
-    fn records_of_members_that_are_gone_do_not_make_views_differ() {
-        let mut views = Views::default();
-        let live = [seen("a", "alive"), seen("b", "alive"), seen("c", "alive")];
-        views.add("a", live);
-        views.add("b", live.into_iter().chain([seen("d", "left")]));
-        views.add("c", live.into_iter().rev().chain([seen("d", "failed")]));
-        views.add_silent("d", "not running");
-        let expected = "1 view among 3 nodes: converged\n\
-                        seen by  a, b, c  d\n\
-                        a, b, c  up       left\n\
-                        not running: d";
-        assert_eq!(views.text(&Terminal::PLAIN), expected);
-    }
-
-    #[test]
-    fn status_serving_state_and_tags_each_make_views_differ() {
-        let tags = Tags::from([("role".to_owned(), "db".to_owned())]);
-        let usual = seen("b", "alive");
-        for (other, shown) in [
-            (seen("b", "suspect"), "suspect"),
-            (Seen { serving: "not_serving", ..usual }, "up, not serving"),
-            (Seen { tags: &tags, ..usual }, "up, role=db"),
-        ] {
-            let mut views = Views::default();
-            views.add("a", [seen("a", "alive"), usual]);
-            views.add("b", [seen("a", "alive"), other]);
-            let text = views.text(&Terminal::PLAIN);
-            assert!(
-                views.distinct() == 2 && text.contains(&format!("\nb        up  {shown}")),
-                "{text}"
-            );
-        }
-    }
-
-    #[test]
-    fn one_view_has_not_converged_while_a_live_member_is_silent() {
-        let mut views = Views::default();
-        assert!(!views.is_converged());
-        views.add("a", [seen("a", "alive"), seen("b", "alive")]);
-        views.add_silent("b", "no answer");
-        assert_eq!((views.is_converged(), views.unheard()), (false, vec!["b"]));
-        let text = views.text(&Terminal::PLAIN);
-        assert!(
-            text.starts_with("1 view among 1 node: convergence unknown, no view from b\n"),
-            "{text}"
-        );
-    }
-
-    #[test]
-    fn hundreds_of_different_views_are_cut_to_twelve() {
-        let views = cluster(200, |a, b| if b == (a + 1) % 200 { "suspect" } else { "alive" });
-        let text = views.text(&Terminal::PLAIN);
-        assert!(
-            text.lines().count() <= 3 * 12 + 2 && text.lines().all(|it| it.len() <= 80),
-            "{text}"
-        );
-        assert!(
-            text.contains("\nseen by n1, unlike the first view:\n  suspect: n2\n  up: n1\n"),
-            "{text}"
-        );
-        assert!(text.ends_with("\nand 188 more views of 188 nodes"), "{text}");
-    }
-
-    #[test]
-    fn only_evidence_makes_a_partition() {
-        let summary = |views: &Views| views.summary(views.evidence());
-        // A node that is alone on its side accuses nobody.
-        let mut alone = cluster(3, |a, b| if a != 2 && b == 2 { "failed" } else { "alive" });
-        assert_eq!(summary(&alone), "2 views among 3 nodes: still converging");
-        let mut equal = cluster(3, |_, _| "alive");
-        for views in [&mut alone, &mut equal] {
-            [("n0", 0), ("n1", 0), ("n2", 1)].iter().for_each(|it| views.set_side(it.0, it.1));
-        }
-        assert_eq!(summary(&alone), "3 nodes: partitioned into 2 views");
-        assert_eq!(summary(&equal), "1 view among 3 nodes: still converging, the network was cut");
-    }
-
-    #[test]
-    fn a_view_that_lists_a_running_node_as_failed_is_not_called_converged() {
-        let views = cluster(3, |_, b| if b == 2 { "failed" } else { "alive" });
-        let expected = "1 view among 3 nodes: still converging, running but not listed as up: n2";
-        assert_eq!(views.summary(views.evidence()), expected);
-        assert!(views.is_converged(), "the field in JSON keeps its meaning");
-    }
-
-    #[test]
-    fn long_names_of_failed_members_come_first_and_in_full() {
-        let names = (101..110).map(|host| format!("ip-10-0-12-{host}.eu-west-1.compute.internal"));
-        let names: Vec<String> = names.collect();
-        let (up, down) = names.split_at(6);
-        let members =
-            up.iter().map(|it| seen(it, "alive")).chain(down.iter().map(|it| seen(it, "failed")));
-        let mut views = Views::default();
-        views.add_shared(up.iter().map(String::as_str), members);
-        for terminal in [Terminal::PLAIN, Terminal { height: Some(24), ..Terminal::PLAIN }] {
-            let text = views.text(&terminal);
-            let (wrong, _) = text.split_once("  up: ").expect("the healthy members");
-            assert!(down.iter().all(|name| wrong.contains(name)), "{text}");
-            assert!(terminal.height.is_none() || text.lines().all(|it| it.len() <= 80), "{text}");
-        }
-    }
-
-    #[test]
-    fn json_has_the_most_common_view_and_the_differences_from_it() {
-        let mut views = Views::default();
-        views.add("c", [seen("a", "failed"), seen("c", "alive")]);
-        views.add_shared(["b", "a"], [seen("a", "alive"), seen("b", "alive")]);
-        views.add_silent("d", "no answer");
-        let alive =
-            |name| json!({"name": name, "status": "alive", "serving": "serving", "tags": {}});
-        let gone =
-            |name, status| json!({"name": name, "status": status, "serving": null, "tags": {}});
-        let differences = [gone("a", "failed"), gone("b", "unknown"), alive("c")];
-        let expected = json!({
-            "converged": false,
-            "verdict": "converging",
-            "summary": "2 views among 3 nodes: still converging",
-            "members": [alive("a"), alive("b")],
-            "groups": [
-                {"observers": ["a", "b"], "live": 2, "differences": []},
-                {"observers": ["c"], "live": 1, "differences": differences},
-            ],
-            "silent": [{"name": "d", "reason": "no answer"}],
+        let cut_off = self.unreachable_from.get(name).map_or(0, |reporters| {
+            row.observers.iter().filter(|observer| reporters.contains(**observer)).count()
         });
-        assert_eq!(serde_json::to_value(&views).unwrap(), expected);
+        let is_partially_reachable = cut_off > 0;
+        if is_partially_reachable && cut_off == row.observers.len() {
+            return Sighting::Unreachable;
+        }
+
+        let unusual_serving =
+            entry.serving.as_deref().filter(|serving| *serving != Serving::Serving.as_str());
+        let disputed_tags = if entry.is_live() { self.disputed_tags(entry) } else { Vec::new() };
+        let is_impaired =
+            is_partially_reachable || unusual_serving.is_some() || !disputed_tags.is_empty();
+        let state = match entry.status() {
+            Some(Status::Failed) => State::Down,
+            Some(Status::Suspect) => State::Suspect,
+            Some(Status::Alive) if is_impaired => State::Impaired,
+            Some(Status::Alive) => State::Up,
+            _ => State::Left,
+        };
+        Sighting::Listed { state, is_partially_reachable, unusual_serving, disputed_tags }
     }
 
-    #[test]
-    fn an_unreachable_member_is_shown_apart_and_keeps_its_status_in_json() {
-        let mut views = Views::default();
-        views.add("a", [seen("a", "alive"), seen("b", "failed")]);
-        views.add("b", [Seen { unreachable: true, ..seen("a", "alive") }, seen("b", "alive")]);
-        let text = views.text(&Terminal::PLAIN);
-        assert!(text.ends_with("\na        up           down\nb        unreachable  up"), "{text}");
-        let document = json!(views);
-        assert_eq!(document["unreachable_from"], json!({"a": ["b"]}));
-        assert_eq!(document["groups"][1]["live"], 2);
+    fn disputed_tags<'a>(&'a self, entry: &'a Entry) -> Vec<(&'a str, Option<&'a String>)> {
+        let numbers = self.members.get(&entry.name).into_iter().flatten();
+        let all = numbers.map(|number| &self.entries[*number]);
+        let live: Vec<&Entry> = all.filter(|other| other.is_live()).collect();
+        let mut keys = sorted(live.iter().flat_map(|other| other.tags.keys()));
+        keys.dedup();
+
+        let mut tags: Vec<_> = keys.into_iter().map(|key| (key, entry.tags.get(key))).collect();
+        tags.retain(|(key, own)| live.iter().any(|other| other.tags.get(*key) != *own));
+        tags
     }
 }

@@ -10,8 +10,9 @@ use headcount_state::VectorOrder;
 use serde::Serialize;
 
 use crate::api::versions::{MemberVersion, Versions};
+use crate::assessment::natural;
 use crate::show::format::plural;
-use crate::show::names::{natural, ranges};
+use crate::show::names::ranges;
 use crate::show::table::fit;
 use crate::show::terminal::Terminal;
 

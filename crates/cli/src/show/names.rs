@@ -2,14 +2,8 @@
 
 use unicode_width::UnicodeWidthStr;
 
+use crate::assessment::natural;
 use crate::show::terminal::cut;
-
-/// A key that sorts `n2` before `n10`: the name without its final number, that number, and the
-/// name.
-pub(crate) fn natural(name: &str) -> (&str, Option<u64>, &str) {
-    let stem = name.trim_end_matches(|char: char| char.is_ascii_digit());
-    (stem, name[stem.len()..].parse().ok(), name)
-}
 
 /// Sorts names and joins consecutive ones, in about `width` columns: `n0-n4, n7 and 3 more`.
 pub(crate) fn ranges<'a>(names: impl IntoIterator<Item = &'a str>, width: usize) -> String {

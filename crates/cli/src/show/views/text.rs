@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use unicode_width::UnicodeWidthStr;
 
-use crate::assessment::{Convergence, Entry, Evidence, Row, State, Views, sorted};
+use crate::assessment::{Convergence, Evidence, Row, Sighting, State, Views, sorted};
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::table::{Cell, fit_cells};
@@ -36,7 +36,9 @@ impl Views {
             lines.push(terminal.wrap(&format!("and {views} of {}", plural(nodes, "node")), 2));
         }
         let mut silent: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        self.silent.iter().for_each(|(name, reason)| silent.entry(reason).or_default().push(name));
+        self.silent()
+            .iter()
+            .for_each(|(name, reason)| silent.entry(reason).or_default().push(name));
         for (reason, names) in silent {
             lines.push(terminal.wrap(&format!("{reason}: {}", ranges(names, usize::MAX)), 2));
         }
@@ -49,26 +51,26 @@ impl Views {
             let reporters = ranges(reporters.iter().map(String::as_str), SUMMARY_NAMES_WIDTH);
             format!("{name} is not reached from {reporters}")
         };
-        let more = self.unreachable_from.len().saturating_sub(ROWS_MAX);
+        let more = self.unreachable_from().len().saturating_sub(ROWS_MAX);
         let more = (more > 0)
             .then(|| format!("and {} with cut links", plural(more as u64, "more member")));
-        self.unreachable_from.iter().take(ROWS_MAX).map(line).chain(more).collect()
+        self.unreachable_from().iter().take(ROWS_MAX).map(line).chain(more).collect()
     }
 
-    /// The verdict in one line, with its reason.
+    /// The convergence in one line, with its reason.
     pub(crate) fn summary(&self, evidence: Evidence) -> String {
         let nodes = plural(self.observers().count() as u64, "node");
-        let verdict = Convergence::of(evidence);
+        let convergence = Convergence::of(evidence);
         let names = |names: Vec<&str>| ranges(names, SUMMARY_NAMES_WIDTH);
-        let reason = match verdict {
-            Convergence::Partitioned(_) => return format!("{nodes}: {verdict}"),
+        let reason = match convergence {
+            Convergence::Partitioned(_) => return format!("{nodes}: {convergence}"),
             Convergence::Unknown if evidence.views == 0 => {
-                return format!("{verdict}: no node has a view");
+                return format!("{convergence}: no node has a view");
             }
             Convergence::Unknown => {
                 // Of a sample, most members were not asked.
                 let (silent, unasked): (Vec<_>, Vec<_>) =
-                    self.unheard().into_iter().partition(|name| self.silent.contains_key(*name));
+                    self.unheard().into_iter().partition(|name| self.silent().contains_key(*name));
                 format!(
                     ", no view from {}",
                     names(if silent.is_empty() { unasked } else { silent })
@@ -78,19 +80,19 @@ impl Views {
                 running if running.is_empty() => ", the network was cut".to_owned(),
                 running => format!(", running but not listed as up: {}", names(running)),
             },
-            Convergence::Converged if self.may_be_one_side => {
+            Convergence::Converged if self.may_be_one_side() => {
                 " on this side of a possible partition".to_owned()
             }
             Convergence::Converging | Convergence::Converged => String::new(),
         };
-        format!("{} among {nodes}: {verdict}{reason}", plural(evidence.views as u64, "view"))
+        format!("{} among {nodes}: {convergence}{reason}", plural(evidence.views as u64, "view"))
     }
 
     /// One column for each set of members about which every row says the same. `None` if that is
     /// too wide.
     fn matrix(&self, rows: &[Row<'_>], terminal: &Terminal) -> Option<String> {
         let mut columns: Vec<(Vec<&str>, Vec<Status>)> = Vec::new();
-        for name in sorted(self.members.keys()) {
+        for name in sorted(self.member_names()) {
             let statuses: Vec<Status> = rows.iter().map(|row| self.status(row, name)).collect();
             match columns.iter().position(|(_, known)| *known == statuses) {
                 Some(column) => columns[column].0.push(name),
@@ -133,9 +135,9 @@ impl Views {
         let mut lines = Vec::new();
         let mut first = Vec::new();
         for row in rows {
-            let all: Vec<Status> = self.members.keys().map(|name| self.status(row, name)).collect();
+            let all: Vec<Status> = self.member_names().map(|name| self.status(row, name)).collect();
             let mut by_status: BTreeMap<&Status, Vec<&str>> = BTreeMap::new();
-            for (number, (name, status)) in self.members.keys().zip(&all).enumerate() {
+            for (number, (name, status)) in self.member_names().zip(&all).enumerate() {
                 if first.get(number) != Some(status) {
                     by_status.entry(status).or_default().push(name);
                 }
@@ -160,44 +162,19 @@ impl Views {
     /// The status, the serving state unless it is the usual one, and the tags about which views
     /// differ.
     fn status(&self, row: &Row<'_>, name: &str) -> Status {
-        let Some(entry) = self.entry(row, name).map(|number| &self.entries[number]) else {
-            return (State::Left, "unknown".to_owned());
-        };
-
-        let mut remarks = Vec::new();
-        if let Some(cut) = self.unreachable_from.get(name) {
-            match row.observers.iter().filter(|observer| cut.contains(**observer)).count() {
-                0 => {}
-                all if all == row.observers.len() => {
-                    return (State::Impaired, "unreachable".to_owned());
-                }
-                _ => remarks.push("partially reachable".to_owned()),
+        match self.sighting(row, name) {
+            Sighting::Unknown => (State::Left, "unknown".to_owned()),
+            Sighting::Unreachable => (State::Impaired, "unreachable".to_owned()),
+            Sighting::Listed { state, is_partially_reachable, unusual_serving, disputed_tags } => {
+                let mut words = vec![state.word().to_owned()];
+                words.extend(is_partially_reachable.then(|| "partially reachable".to_owned()));
+                words.extend(unusual_serving.map(|serving| serving.replace('_', " ")));
+                words.extend(disputed_tags.into_iter().map(|(key, value)| {
+                    value.map_or(format!("no {key}"), |value| format!("{key}={value}"))
+                }));
+                (state, headcount::text::escape_controls(&words.join(", ")))
             }
         }
-
-        if let Some(serving) = &entry.serving {
-            remarks.extend((serving != "serving").then(|| serving.replace('_', " ")));
-            let all = self.members.get(name).into_iter().flatten().map(|it| &self.entries[*it]);
-            let live: Vec<&Entry> = all.filter(|other| other.is_live()).collect();
-            let mut keys = sorted(live.iter().flat_map(|other| other.tags.keys()));
-            keys.dedup();
-            for key in keys {
-                let own = entry.tags.get(key);
-                if live.iter().any(|other| other.tags.get(key) != own) {
-                    remarks.push(own.map_or(format!("no {key}"), |value| format!("{key}={value}")));
-                }
-            }
-        }
-
-        let state = match entry.status.as_str() {
-            "failed" => State::Down,
-            "suspect" => State::Suspect,
-            "alive" if remarks.is_empty() => State::Up,
-            "alive" => State::Impaired,
-            _ => State::Left,
-        };
-        remarks.insert(0, state.word().to_owned());
-        (state, headcount::text::escape_controls(&remarks.join(", ")))
     }
 }
 

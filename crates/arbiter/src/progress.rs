@@ -21,7 +21,7 @@ impl<N: Network> SharedState<N> {
                 .then(|| "its voter has not heard from a Raft leader".to_owned());
         };
         let applied = metrics.last_applied.map(|entry| entry.index);
-        if applied < Some(*goal) {
+        if applied.is_none_or(|applied| applied < *goal) {
             let applied = applied.unwrap_or_default();
             return Some(format!("its voter has the Raft log up to entry {applied} of {goal}"));
         }

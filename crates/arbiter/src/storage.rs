@@ -87,7 +87,8 @@ impl RaftLogStorage<Types> for Log {
     async fn purge(&mut self, up_to: LogId<u64>) -> Result<()> {
         // openraft purges the log while another task still installs the leader's snapshot. A crash
         // between the two would leave neither the entries nor their snapshot.
-        let covered = self.covered.wait_for(|covered| *covered >= Some(up_to.index));
+        let covered =
+            self.covered.wait_for(|covered| covered.is_some_and(|index| index >= up_to.index));
         if !timeout(SNAPSHOT_WRITE_TIME, covered).await.is_ok_and(|covered| covered.is_ok()) {
             return Err(write_failed(io::Error::other("the snapshot was not written")));
         }

@@ -118,6 +118,7 @@ mod leave;
 mod lifecycle;
 mod logging;
 mod member;
+mod optional_time;
 mod quorum;
 mod reconnect;
 mod shared;

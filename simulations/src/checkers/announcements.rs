@@ -135,7 +135,8 @@ impl Announcements {
     ) -> bool {
         // An isolated node declares nobody failed, and even a mild fault can keep it isolated.
         let is_behind = |node| {
-            self.isolated.get(&node) >= Some(&from) || harms.may_miss_news(truth, node, (from, to))
+            self.isolated.get(&node).is_some_and(|at| *at >= from)
+                || harms.may_miss_news(truth, node, (from, to))
         };
         harms.blackouts().any(|(begins, ends)| begins <= from && ends >= to)
             || truth.partitioned_throughout(from, to)

@@ -171,7 +171,7 @@ impl<'a> Knowledge<'a> {
                     subject_process.into_iter().for_each(|number| knowledge.started(number, event));
                     // News of the next process of a name implies that the previous one has ended.
                     for number in lives.get(&subject).into_iter().flatten() {
-                        if Some(*number) < subject_process {
+                        if subject_process.is_some_and(|next| *number < next) {
                             knowledge.ended(*number, event);
                         }
                     }

@@ -233,7 +233,7 @@ impl UpdateSpread {
         let process = truth.number(event.life?.instance)?;
         let observer = truth.process(event.process)?;
         let is_news = |change: &Followed| {
-            change.version <= Some(version)
+            change.version.is_none_or(|changed| changed <= version)
                 && !change.informed.contains(&event.observer)
                 && is_in_audience(observer, &change.subject, change.at)
         };

@@ -9,7 +9,7 @@ use crate::util::duration::show;
 
 impl Scenario {
     pub(super) fn validate_expect(&self) -> Result<(), Wrong> {
-        if self.calm_from > Some(self.duration) {
+        if self.calm_from.is_some_and(|from| from > self.duration) {
             let problem = format!("is after the end; make it at most {}", show(self.duration));
             return Err(Wrong { path: vec![PathStep::Key("calm_from")], problem });
         }

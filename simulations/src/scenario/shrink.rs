@@ -289,7 +289,7 @@ fn cut_off(table: &mut Table, end: Duration) -> Option<()> {
         fault.get(key).and_then(Value::as_str).and_then(|text| duration::parse(text).ok())
     };
     let calm_from = table.get("calm_from").and_then(|it| duration::parse(it.as_str()?).ok());
-    if calm_from > Some(end) {
+    if calm_from.is_some_and(|from| from > end) {
         table.insert("calm_from".to_owned(), shown());
     }
     let mut last = Duration::ZERO;

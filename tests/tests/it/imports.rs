@@ -14,7 +14,7 @@ crates/swim/src
     contact detector spread stream_protocol quorum facts reconnect leave store_news view will
     shared event
     lifecycle member
-    config logging stats timers transport
+    config logging optional_time stats timers transport
 
 crates/swim/src/engine
     incoming outgoing commands queries upkeep

@@ -76,7 +76,9 @@ impl Outcome {
         add("converged", format!("{} after the last node started", seconds(self.converged_ms)));
         if let Some(name) = &self.killed {
             // If its port refuses connections, it may be declared failed at once.
-            let suspected = self.first_suspect_ms.filter(|ms| Some(*ms) < self.first_failed_ms);
+            let is_before_failure =
+                |ms: &_| self.first_failed_ms.is_some_and(|failed| *ms < failed);
+            let suspected = self.first_suspect_ms.filter(is_before_failure);
             let suspected = suspected.map(|ms| seconds(Some(ms)));
             let suspected =
                 suspected.map_or_else(String::new, |at| format!("suspected after {at}, "));

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::config::Config;
 use crate::member::agent_of;
+use crate::optional_time::OptionalTime;
 use crate::shared::SharedState;
 use crate::shared::context::Context;
 use crate::shared::hosts::{is_session, other_hosts};
@@ -75,7 +76,7 @@ impl HostContact {
 
         let period = shared.config.longest_period();
         let has_sessions = shared.session_count.has_live_session_of(table, table.own_id());
-        let is_silent = !self.was_heard_since(now - period);
+        let is_silent = self.heard.is_none_or_before(now - period);
         // An isolated node counts its rounds too, so that its first session does not end the
         // silence.
         let counts = is_silent && (has_sessions || shared.isolated);
@@ -120,7 +121,7 @@ impl HostContact {
     /// Whether another host is live, and this node hears at least one.
     pub(crate) fn hears_other_host(&self, shared: &SharedState, now: Time) -> bool {
         let is_silent = self.rounds >= SILENT_ROUNDS
-            && !self.was_heard_since(now - silence_limit(&shared.config));
+            && self.heard.is_none_or_before(now - silence_limit(&shared.config));
         is_other_host_live(shared) && !shared.isolated && !is_silent
     }
 
@@ -132,10 +133,6 @@ impl HostContact {
             other_hosts(table).chain(failed.map(|(id, _)| id)).filter_map(|id| table.get(id));
         let hosts = hosts.filter(|record| !is_session(table, record.attributes));
         hosts.map(|record| (record.attributes.name.clone(), record.attributes.address)).collect()
-    }
-
-    fn was_heard_since(&self, since: Time) -> bool {
-        self.heard.is_some_and(|heard| heard >= since)
     }
 }
 

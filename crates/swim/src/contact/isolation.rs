@@ -14,6 +14,7 @@ use headcount_state::{MemberId, Time};
 
 use super::{CRASH_DETECTION_TIMES, silence_limit};
 use crate::event::Event;
+use crate::optional_time::OptionalTime;
 use crate::shared::SharedState;
 use crate::shared::context::Context;
 use crate::timers::Timer;
@@ -45,7 +46,7 @@ impl Isolation {
         has_probed_in_vain: bool,
         misses_others: impl FnOnce() -> bool,
     ) -> bool {
-        let is_postponed = self.grace.is_some_and(|until| until >= cx.now);
+        let is_postponed = self.grace.is_at_or_after(cx.now);
         let is_silent = cx.now.since(cx.last_heard) > silence_limit(cx.config);
         let expects_others =
             !cx.peers.is_empty() || (cx.table.occupancy().roster > 0 && misses_others());
@@ -68,7 +69,7 @@ impl Isolation {
 /// reported as soon as it begins, not up to a period later.
 pub(crate) fn schedule_check(cx: &mut Context<'_>) {
     let isolated_at = cx.last_heard + silence_limit(cx.config) + Duration::from_micros(1);
-    let is_earlier = cx.timers.get(Timer::ViewCheck).is_some_and(|check| isolated_at < check);
+    let is_earlier = cx.timers.get(Timer::ViewCheck).is_after(isolated_at);
     if isolated_at > cx.now && is_earlier {
         cx.timers.set(Timer::ViewCheck, Some(isolated_at));
     }

@@ -1,9 +1,6 @@
-//! The durations that follow from the detection time, and the numbers and comparisons that several
-//! rules share.
+//! The durations that follow from the detection time, and the numbers that several rules share.
 
 use std::time::Duration;
-
-use headcount_state::Time;
 
 use crate::config::Config;
 
@@ -131,32 +128,5 @@ impl Timing {
     /// How long an ack may take, unless the link is known to be slow.
     pub(crate) fn patience(&self) -> Duration {
         self.period * 2
-    }
-}
-
-/// Compares the time of an event that may not have happened. Unlike `<` on an `Option`, each method
-/// says what holds without the event.
-pub(crate) trait OptionalTime {
-    /// False for `None`.
-    fn is_after(&self, time: Time) -> bool;
-
-    /// False for `None`.
-    fn is_at_or_after(&self, time: Time) -> bool;
-
-    /// True for `None`.
-    fn is_none_or_before(&self, time: Time) -> bool;
-}
-
-impl OptionalTime for Option<Time> {
-    fn is_after(&self, time: Time) -> bool {
-        self.is_some_and(|at| at > time)
-    }
-
-    fn is_at_or_after(&self, time: Time) -> bool {
-        self.is_some_and(|at| at >= time)
-    }
-
-    fn is_none_or_before(&self, time: Time) -> bool {
-        self.is_none_or(|at| at < time)
     }
 }

@@ -42,8 +42,8 @@ use headcount_state::{MemberId, Record, Status, Time, Trust, Update};
 
 use super::records::Inquiry;
 use super::records::verification::{Length, PINGS, Verification};
-use crate::detector::timing::OptionalTime;
 use crate::detector::{Conclusion, FailureDetector};
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 use crate::shared::pings::{Observation, Purpose, Via};
 

@@ -8,6 +8,8 @@ use headcount_state::{
 };
 use headcount_wire::Facts;
 
+use crate::optional_time::OptionalTime;
+
 /// At most this many claims are kept.
 pub(super) const CLAIMS_MAX: usize = 16_384;
 
@@ -83,8 +85,8 @@ impl MemberFacts {
         let claim = Claim { over: None, ..update.claim };
         let since = now - update.age;
         let known = self.claim(claim.id).map(|known| known.version);
-        let is_earlier = known == Some(claim.version) && Some(since) < self.since(claim.id);
-        let is_larger = Some(claim.version) > known;
+        let is_earlier = known == Some(claim.version) && self.since(claim.id).is_after(since);
+        let is_larger = known.is_none_or(|known| known < claim.version);
         if is_larger || is_earlier {
             self.remove(claim.id);
             self.toggle_hash(claim);

@@ -113,7 +113,8 @@ impl LostTurns {
     /// saves minutes of pings.
     fn next_unchecked(&mut self, cx: &Context<'_>) -> Option<Lost> {
         let latest = cx.table.silent_losses().take(FEW).map(|(id, at)| (at, id));
-        let (at, id) = latest.filter(|loss| Some(*loss) > self.checked).min()?;
+        let is_unchecked = |loss: &_| self.checked.is_none_or(|checked| *loss > checked);
+        let (at, id) = latest.filter(is_unchecked).min()?;
         self.checked = Some((at, id));
         cx.table.random_lost_member(id.as_u64())
     }

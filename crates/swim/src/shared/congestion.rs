@@ -353,7 +353,8 @@ impl Context<'_> {
         let path = self.congestion.paths.get(&peer);
         let period = self.config.period;
         let silence = path.and_then(|path| path.awaited_since).map(|at| self.now.since(at));
-        let is_behind_queue = path.is_some_and(|path| path.is_slow) || silence > Some(period);
+        let is_behind_queue = path.is_some_and(|path| path.is_slow)
+            || silence.is_some_and(|silence| silence > period);
         match traffic {
             Traffic::Directed => is_behind_queue,
             Traffic::Spread => {

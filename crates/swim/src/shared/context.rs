@@ -14,6 +14,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 
 use crate::config::settings::Settings;
 use crate::config::{Config, Detector, OBSERVERS};
+use crate::optional_time::OptionalTime;
 use crate::shared::congestion::Congestion;
 use crate::shared::outbox::{GOSSIP, Outbox, Outgoing, Tunnel};
 use crate::shared::pings::{PendingPings, Ping, Purpose};
@@ -76,7 +77,7 @@ impl Context<'_> {
     /// for seconds, so some room is kept for members that were heard lately.
     pub(crate) fn stream_limit(&self, peer: MemberId, max: usize) -> usize {
         let heard = self.heartbeats.get(peer).map(|heartbeat| heartbeat.at);
-        if heard > Some(self.now - self.config.detection_time) { max } else { max - max / 4 }
+        if heard.is_after(self.now - self.config.detection_time) { max } else { max - max / 4 }
     }
 
     /// An interval, made up to a quarter shorter or longer at random.

@@ -118,7 +118,10 @@ impl LostMembers {
 
     /// The lost members after `cursor`, in id order.
     pub(crate) fn after(&self, cursor: Option<MemberId>) -> impl Iterator<Item = MemberId> {
-        self.lost.iter().map(|(id, _)| id).skip_while(move |id| Some(*id) <= cursor)
+        self.lost
+            .iter()
+            .map(|(id, _)| id)
+            .skip_while(move |id| cursor.is_some_and(|cursor| *id <= cursor))
     }
 
     /// The lost members and when each was lost, the latest first.

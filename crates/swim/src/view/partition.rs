@@ -17,6 +17,7 @@ use headcount_state::{ChangeKind, MemberId, Reason, Time};
 
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::optional_time::OptionalTime;
 use crate::shared::SharedState;
 
 /// With fewer losses than this, or than a tenth of all members, each is a failure of its own.
@@ -98,7 +99,7 @@ impl Losses {
         }
         let burst =
             self.burst.take_if(|burst| burst.last + shared.config.longest_period() <= now)?;
-        let is_new = |id| shared.lost.lost_at(id) >= Some(burst.first);
+        let is_new = |id| shared.lost.lost_at(id).is_at_or_after(burst.first);
         let is_continued = !self.latest.is_reported
             && burst.first <= self.latest.first + verdict_spread(&shared.config);
         let of_latest = self.latest.count(shared, |id| is_continued || is_new(id));

@@ -23,6 +23,7 @@ use headcount_state::{AttributesVersion, Evidence, Life, MemberId, Record, Statu
 use crate::config::Config;
 use crate::lifecycle::{LifeCycle, Size};
 use crate::member::{Member, Observed, RESTART_GRACE};
+use crate::optional_time::OptionalTime;
 use crate::shared::SharedState;
 use crate::view::partition::address_key;
 use crate::view::strangers::Strangers;
@@ -170,7 +171,7 @@ impl Replacements {
         self.missing = None;
         self.vacated.insert(address_key(&address));
         let was_replaced = self.successor_of.contains_key(&id) || self.decided.contains_key(&id);
-        if last_heard < Some(self.latest_arrival) || was_replaced {
+        if last_heard.is_none_or_before(self.latest_arrival) || was_replaced {
             self.search_due = Some(Time::ZERO);
         }
     }

@@ -42,8 +42,9 @@ use crate::detector::base::Base;
 use crate::detector::conclusion::Conclusion;
 use crate::detector::records::link_state::LinkState;
 use crate::detector::records::{MemberRecord, Records};
-use crate::detector::timing::{OptionalTime, RECHECKS_PER_PERIOD};
+use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::lifecycle::{LifeCycle, Size};
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 
 /// The most members whose reports are kept.

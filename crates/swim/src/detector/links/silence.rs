@@ -44,7 +44,8 @@ use headcount_state::{MemberId, Standing, Time};
 use super::Links;
 use crate::detector::base::Base;
 use crate::detector::records::link_state::LinkState;
-use crate::detector::timing::{OptionalTime, RECHECKS_PER_PERIOD};
+use crate::detector::timing::RECHECKS_PER_PERIOD;
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 use crate::shared::pings::{LinkPing, Observation};
 

@@ -22,7 +22,8 @@ use headcount_state::{MemberId, Time};
 use super::Links;
 use crate::detector::base::Base;
 use crate::detector::records::Records;
-use crate::detector::timing::{OptionalTime, Timing};
+use crate::detector::timing::Timing;
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 use crate::shared::pings::{LinkPing, Observation};
 

@@ -29,7 +29,7 @@ use crate::detector::FailureDetector;
 use crate::detector::records::MemberRecord;
 use crate::detector::records::investigation::Stage;
 use crate::detector::records::link::LinkRecord;
-use crate::detector::timing::OptionalTime;
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 use crate::shared::outbox::{GOSSIP, Outgoing};
 

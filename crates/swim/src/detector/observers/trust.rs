@@ -44,7 +44,8 @@ use headcount_state::{Evidence, MemberId, Reason, Record, Status, Update};
 use crate::detector::FailureDetector;
 use crate::detector::condition::Condition;
 use crate::detector::records::verification::Length;
-use crate::detector::timing::{OptionalTime, REACH};
+use crate::detector::timing::REACH;
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 
 /// What this node knows that bears on a fresh verdict.

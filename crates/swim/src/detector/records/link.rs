@@ -22,7 +22,8 @@ use super::loss::LossScore;
 use super::port::Port;
 use crate::config::{Config, OBSERVERS};
 use crate::detector::records::Records;
-use crate::detector::timing::{COMMON_LOSS, DATAGRAMS_LOST, OptionalTime, Timing};
+use crate::detector::timing::{COMMON_LOSS, DATAGRAMS_LOST, Timing};
+use crate::optional_time::OptionalTime;
 
 /// Unanswered datagrams in a row before a refused port counts.
 const FAILED_DATAGRAMS: u8 = 2;

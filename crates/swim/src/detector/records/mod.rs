@@ -28,8 +28,9 @@ use self::link_state::LinkState;
 use self::loss::{EXPIRY_PERIODS, LossScore};
 use self::verification::Verification;
 use crate::config::Config;
-use crate::detector::timing::{OptionalTime, Timing};
+use crate::detector::timing::Timing;
 use crate::lifecycle::{LifeCycle, MemberChange, Size};
+use crate::optional_time::OptionalTime;
 use crate::shared::context::Context;
 use crate::timers::{Timer, Timers};
 

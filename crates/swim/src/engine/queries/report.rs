@@ -25,9 +25,11 @@ pub(in crate::engine) struct RefutedVerdicts {
 
 impl RefutedVerdicts {
     pub(in crate::engine) fn add(&mut self, verdict: Version) {
-        let verdict = Some((verdict.life(), verdict.incarnation()));
-        self.is_new |= verdict > self.latest;
-        self.latest = self.latest.max(verdict);
+        let verdict = (verdict.life(), verdict.incarnation());
+        if self.latest.is_none_or(|latest| verdict > latest) {
+            self.is_new = true;
+            self.latest = Some(verdict);
+        }
     }
 }
 

@@ -120,7 +120,7 @@ impl Engine {
             let known = self.facts.members.claim(update.claim.id).map(|claim| claim.version);
             if is_accepted {
                 self.merge_member_fact(now, &update);
-            } else if known < Some(update.claim.version) {
+            } else if known.is_none_or(|known| known < update.claim.version) {
                 self.miss(now, &update);
             }
         }

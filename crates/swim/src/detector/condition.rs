@@ -15,8 +15,8 @@
 //!   inquiries.
 //!   - Why: Its accusations only cause traffic.
 //!   - Test: `one-way-accuser-brief`, `half-cannot-send`.
-//! - After a stall, a node postpones its inquiries by D/25, or drops them and
-//!   restarts its verifications if the stall was longer than D.
+//! - After a stall, a node postpones its inquiries by D/25, or drops them and restarts its
+//!   verifications if the stall was longer than D.
 //!   - Why: Answers may wait in its socket, and older evidence is outdated.
 //!   - Test: `stalls-of-all-survivors`, `stall-during-a-verification`,
 //!     `a_brief_stall_postpones_a_verification`.

@@ -6,6 +6,11 @@
 //!   a tenth of all members recovers already ────> gets work at once: a heal or a deployment
 //! ```
 //! Each node decides this for itself. Recovery is not a status: a recovering member is alive.
+//!
+//! # Rules
+//! - At most a tenth of the members recover at a time.
+//!   - Why: The rest must serve after a heal.
+//!   - Test: `at_most_a_tenth_of_the_members_recovers_after_a_partition_heals`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

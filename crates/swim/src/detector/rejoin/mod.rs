@@ -20,16 +20,7 @@
 //!   the rest of the detector. Its pings change the link records, which `../links/` uses too.
 //! - It applies only to the detector `observers`. The head of each file has its rules, with their
 //!   reasons and tests.
-//!
-//! # What other parts do for a return
-//! - At most a tenth of the members recover at a time.
-//!   - Why: The rest must serve after a heal.
-//!   - Test: `at_most_a_tenth_of_the_members_recovers_after_a_partition_heals`.
-//!   - Code: `crates/swim/src/view/recovery.rs`.
-//! - Seeds and lost members are also tried over streams.
-//!   - Why: UDP may be blocked, or a seed may be a load balancer.
-//!   - Test: `load-balanced-seed`.
-//!   - Code: `crates/swim/src/reconnect/mod.rs`.
+//! - `view/recovery.rs` and `reconnect/` have the rules for the return of other members.
 
 mod backoff;
 mod damping;

@@ -271,7 +271,7 @@ impl Views {
             views: rows.len().max(other_views.map_or(0, |others| others + 1)),
             // The tables prove no partition if the census has found a view that they lack.
             separated: rows.iter().enumerate().all(is_apart_from_later)
-                && Some(rows.len()) > other_views,
+                && other_views.is_none_or(|others| rows.len() > others),
             outdated: is_cut || !self.listed_as_gone().is_empty(),
             silent: !self.unheard().is_empty() && !self.has_census_heard_all(),
         }

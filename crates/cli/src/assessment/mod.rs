@@ -4,7 +4,6 @@
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
 //! rules read only what a node reports, so that a command can judge the view of an older agent.
 
-mod agreement;
 mod alone;
 mod convergence;
 mod counts;
@@ -14,11 +13,11 @@ mod link;
 mod name_order;
 mod overall;
 mod problems;
+mod sample;
 mod state;
 mod status;
 mod views;
 
-pub(crate) use agreement::Agreement;
 pub(crate) use alone::{
     has_failed_without_reason, is_alone_by_network_fault, is_alone_since_start, is_peer,
     sign_of_being_alone,
@@ -31,5 +30,6 @@ pub(crate) use link::LinkFault;
 pub(crate) use name_order::{natural, sorted};
 pub(crate) use overall::Assessment;
 pub(crate) use problems::{general_problems, is_own_problem, lossy_peers};
+pub(crate) use sample::SampledConvergence;
 pub(crate) use state::{State, is_refused, replaced_count, successor};
 pub(crate) use views::{Entry, Row, Seen, Sighting, Views};

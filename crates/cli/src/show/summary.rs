@@ -7,7 +7,8 @@ use headcount::view::View;
 use headcount::{Problem, ProblemKind};
 
 use crate::assessment::{
-    Agreement, Convergence, Counts, Distrust, State, general_problems, is_own_problem, lossy_peers,
+    Convergence, Counts, Distrust, SampledConvergence, State, general_problems, is_own_problem,
+    lossy_peers,
 };
 use crate::show::format::plural;
 use crate::show::names::ranges;
@@ -67,20 +68,22 @@ fn headline(view: &View, agreement: &str, terminal: &Terminal) -> String {
 pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
     use Convergence::{Converged, Converging, Unknown};
     let peers = |count: usize| plural(count as u64, "peer");
-    match Agreement::of(agree, of, view) {
-        Agreement::NoPeers => "no other member is up".to_owned(),
-        Agreement::Converged { compared } => format!("{Converged} ({} compared)", peers(compared)),
-        Agreement::ConvergedOnThisSide { compared } => {
+    match SampledConvergence::of(agree, of, view) {
+        SampledConvergence::NoPeers => "no other member is up".to_owned(),
+        SampledConvergence::Converged { compared } => {
+            format!("{Converged} ({} compared)", peers(compared))
+        }
+        SampledConvergence::ConvergedOnThisSide { compared } => {
             format!("{Converged} on this side ({} compared)", peers(compared))
         }
-        Agreement::Converging { compared, differed } => {
+        SampledConvergence::Converging { compared, differed } => {
             format!("{Converging} ({differed} of {} differed)", peers(compared))
         }
-        Agreement::Silent(members) => {
+        SampledConvergence::Silent(members) => {
             format!("{Unknown} ({} silent)", plural(members as u64, "member"))
         }
-        Agreement::NotReported => Unknown.to_string(),
-        Agreement::NotCompared => format!("{Unknown} (no peer compared yet)"),
+        SampledConvergence::NotReported => Unknown.to_string(),
+        SampledConvergence::NotCompared => format!("{Unknown} (no peer compared yet)"),
     }
 }
 

@@ -7,12 +7,12 @@ use headcount_sim::Simulation;
 
 use crate::assessment::{Convergence, Evidence, Seen, Views};
 
-/// If the distinct tables outnumber both this limit and the sides of the network, the verdict does
+/// If the distinct tables outnumber both this limit and the sides of the network, the check does
 /// not read them.
 const TABLES_READ_MAX: usize = 16;
 
-/// The verdict on the current views of all nodes. Cheap while many views differ.
-pub(super) fn verdict(simulation: &Simulation) -> Convergence {
+/// Whether the current views of all nodes agree. Cheap while many views differ.
+pub(super) fn convergence(simulation: &Simulation) -> Convergence {
     let running = (0..simulation.len()).filter_map(|node| Some((node, simulation.engine(node)?)));
     let (sides, tables): (BTreeSet<usize>, BTreeSet<u64>) = running
         .map(|(node, engine)| (simulation.side(node), engine.table().summary().sync))

@@ -87,7 +87,7 @@ pub(in crate::sim::plot) fn record(
         };
         let states: Vec<_> = (0..simulation.len()).map(state).collect();
         if states != judged {
-            verdicts.push((at_ms, views::verdict(simulation)));
+            verdicts.push((at_ms, views::convergence(simulation)));
             judged = states;
         }
     }

@@ -10,7 +10,7 @@ use super::status::parse_status;
 
 /// The [`Convergence`] of a sample of views, with its reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Agreement {
+pub(crate) enum SampledConvergence {
     /// No other member is live.
     NoPeers,
     Converged {
@@ -32,11 +32,11 @@ pub(crate) enum Agreement {
     NotCompared,
 }
 
-impl Agreement {
+impl SampledConvergence {
     /// `agree` of the `compared` peers had this view.
-    pub(crate) fn of(agree: usize, compared: usize, view: &View) -> Agreement {
+    pub(crate) fn of(agree: usize, compared: usize, view: &View) -> SampledConvergence {
         if view.live < 2 {
-            return Agreement::NoPeers;
+            return SampledConvergence::NoPeers;
         }
 
         let silent = view.members.iter().filter(|member| is_silent(member)).count();
@@ -44,15 +44,15 @@ impl Agreement {
         let views = usize::from(compared > 0) + usize::from(agree < compared);
         match Convergence::of(Evidence { views, silent: silent > 0, ..Evidence::default() }) {
             Convergence::Converged if partition(view).is_some() => {
-                Agreement::ConvergedOnThisSide { compared }
+                SampledConvergence::ConvergedOnThisSide { compared }
             }
-            Convergence::Converged => Agreement::Converged { compared },
+            Convergence::Converged => SampledConvergence::Converged { compared },
             Convergence::Converging | Convergence::Partitioned(_) => {
-                Agreement::Converging { compared, differed: compared - agree }
+                SampledConvergence::Converging { compared, differed: compared - agree }
             }
-            Convergence::Unknown if silent > 0 => Agreement::Silent(silent),
-            Convergence::Unknown if is_old_release(view) => Agreement::NotReported,
-            Convergence::Unknown => Agreement::NotCompared,
+            Convergence::Unknown if silent > 0 => SampledConvergence::Silent(silent),
+            Convergence::Unknown if is_old_release(view) => SampledConvergence::NotReported,
+            Convergence::Unknown => SampledConvergence::NotCompared,
         }
     }
 }

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //!   no heartbeat for 3 periods ──> Isolated ─┬─ a heartbeat ──────────────────> Reconnected
-//!                                            └─ no member or seed is missing ─> alone, but not isolated
+//!                                            └─ no member or seed is missing ─> no longer isolated
 //! ```
 //! With `swim` and `lifeguard`, the periods are the longest adaptive ones, and a probe must have
-//! failed in the silence. An agent that hears its own sessions is not isolated, because it still
-//! judges members.
+//! failed in the silence. After a stall of this node, the peers get one more period. An agent that
+//! hears its own sessions is not isolated, because it still judges members.
 
 use std::time::Duration;
 

@@ -4,30 +4,34 @@
 //!
 //! | term | question | who counts | what follows |
 //! |---|---|---|---|
-//! | isolation ([`isolation`]) | Does anything arrive? | any other process, also an unknown one or this agent's own session | `Event::Isolated`; the cluster's health and the quorum count no peer |
+//! | isolation ([`isolation`]) | Does anything arrive? | any process with another name, also an unknown one or this agent's own session | `Event::Isolated`; the cluster's health and the quorum count no peer |
 //! | contact ([`hosts`]) | Is another host heard, and does it answer pings? | live members, except this agent's own sessions | the node's `presence` opens or ends its contact |
 //! | reachability (`detector/links/reach.rs`) | Which live members can this node not reach? | each member separately, but all members after a long isolation | the members are marked as unreachable |
-//! | `presence`, in the node's crate | May peers still run without this node? | the expected peers, also those of a state file | without contact, the node is alone and owns no key |
+//! | `presence`, in the node's crate | May peers still run without this node? | the expected peers, also those of a state file | a node that expects a peer without contact is alone, and owns no key |
 //!
-//! So isolation ends contact, but contact can also end without isolation: when an agent hears only
-//! its sessions, when frames arrive but no ping is answered, or when the process stands still.
+//! So isolation ends contact, but contact can also end without isolation: at once when no other
+//! host is live, when an agent hears only its sessions, when frames arrive but no ping is answered,
+//! or when the process stands still.
 //!
 //! T is the longest period: the protocol period with `observers`, and the longest adaptive period
 //! with `swim` and `lifeguard`. D is the detection time. The *contact timeout* is D, but at least
-//! 4 T, because an adaptive period may be long compared with D.
+//! 4 T, because an adaptive period may be long compared with D. A shorter D applies to this timeout
+//! only from the next ack on. The two rows with this timeout also wait for one timeout since the
+//! node was last not ready, or expected nobody.
 //!
 //! | after | what happens | constant |
 //! |---|---|---|
 //! | 3 T without any frame, on the conditions of [`isolation`] | the node is isolated, and its contact ends | [`SILENCE_PERIODS`] |
 //! | 1 T without a frame of another host | an agent with sessions pings three hosts in each period, from the second round also over TCP | [`PINGS_PER_ROUND`] |
 //! | 3 such rounds, and 3 T without a frame of another host | the agent's contact ends | [`SILENT_ROUNDS`], [`SILENCE_PERIODS`] |
-//! | 5 T without an ack of another host | an agent with sessions pings three hosts in each period | [`UNACKED_PERIODS`] |
-//! | 7 T without such an ack | the agent pings them over TCP too | [`UNACKED_PERIODS_TCP`] |
+//! | 5 T since the latest ping was sent that another host has acknowledged | an agent with sessions pings three hosts in each period | [`UNACKED_PERIODS`] |
+//! | 7 T since that ping | the agent pings them over TCP too | [`UNACKED_PERIODS_TCP`] |
 //! | 1 contact timeout without a frame of another host | contact ends, even if this process stands still | [`TIMEOUT_PERIODS_MIN`] |
-//! | 3 contact timeouts since the latest acknowledged ping was sent | contact ends, even if frames arrive | [`UNACKED_TIMEOUTS`] |
-//! | a proven crash, no earlier than 2 D before the last frame | although the node is isolated, a refused connection shows that a process has ended | [`CRASH_DETECTION_TIMES`] |
+//! | 3 contact timeouts since that ping | contact ends, even if frames arrive | [`UNACKED_TIMEOUTS`] |
+//! | the loss of a member by a proven crash, no earlier than 2 D before the last frame | the engine trusts refused connections although the node is isolated; `presence` asks the engine only where its crash secrets do not decide | [`CRASH_DETECTION_TIMES`] |
 //!
-//! `reach.rs` marks all members as unreachable once an isolated node has heard nobody for D.
+//! Two other parts treat an isolation with a silence of D as long: `reach.rs` marks all members as
+//! unreachable, and `view/partition.rs` is told of its end.
 
 pub(crate) mod hosts;
 pub(crate) mod isolation;

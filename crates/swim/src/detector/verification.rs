@@ -17,7 +17,7 @@
 //! directions. A node never sends a verification to itself: after a restart at the same address it
 //! would go round forever.
 //!
-//! # Rules
+//! # Rules of the detector `observers`
 //! - Two pings suffice if the suspicion could have been refuted, or if the accuser is credible and
 //!   nothing is refuted.
 //!   - Why: Faster detection.

@@ -137,6 +137,10 @@ fn a_failed_member_is_explained() {
     c.process.wait();
     let failed = pairs([("a", "alive"), ("b", "alive"), ("c", "failed")]);
     eventually("c is failed", || [&a, &b].into_iter().all(|agent| statuses(agent) == failed));
+    // Until then, the heading is so long that it takes a second line.
+    eventually("the survivors have compared their views", || {
+        [a.view(), b.view()].iter().all(|view| view["agree"] == 1 && view["of"] == 1)
+    });
     for agent in [&a, &b] {
         let shown = headcount(&["members", "--agent", &agent.http]).stdout;
         let first = shown.lines().nth(1).expect("a member");

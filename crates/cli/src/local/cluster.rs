@@ -374,28 +374,3 @@ fn raise_file_limit() -> u64 {
     let limit = Rlimit { current: Some(raised), maximum };
     setrlimit(Resource::Nofile, limit).map_or(current, |()| raised)
 }
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use std::io::ErrorKind;
-
-    use tokio::net::TcpStream;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_killed_node_keeps_its_port_and_refuses_connections() {
-        let period = Duration::from_secs(1);
-        let mut cluster = Cluster::new(1, period, Detector::Observers, Node::builder(CLUSTER));
-        cluster.start_next().await.expect("a free port");
-        let address = cluster.slots[0].address;
-        cluster.kill(0).await;
-
-        let taken = TcpSocket::new_v4().expect("a socket").bind(address);
-        assert_eq!(taken.expect_err("reserved").kind(), ErrorKind::AddrInUse);
-        let refused = TcpStream::connect(address).await;
-        assert_eq!(refused.expect_err("no listener").kind(), ErrorKind::ConnectionRefused);
-        cluster.restart(0).await.expect("it starts");
-        assert_eq!(cluster.slots[0].address, address);
-    }
-}

@@ -166,6 +166,28 @@ fn a_paused_node_is_frozen_until_it_is_resumed_or_its_time_is_up() {
     eventually("the pause ends", || local.get("/local")["nodes"][2]["state"] == "running");
 }
 
+/// The cluster needs a process of its own. A child that another test is just starting would hold a
+/// copy of the killed node's listener.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_killed_node_keeps_its_port_and_refuses_connections() {
+    use std::io::ErrorKind;
+    use std::net::{SocketAddr, TcpStream};
+
+    let local = Local::start("2");
+    let address_of = |cluster: &Value| -> SocketAddr {
+        cluster["nodes"][0]["address"].as_str().expect("text").parse().expect("an address")
+    };
+    let address = address_of(&local.get("/local"));
+    local.act("kill", json!({"nodes": ["n1"]}));
+
+    let taken = tokio::net::TcpSocket::new_v4().expect("a socket").bind(address);
+    assert_eq!(taken.expect_err("reserved").kind(), ErrorKind::AddrInUse);
+    let refused = TcpStream::connect(address);
+    assert_eq!(refused.expect_err("no listener").kind(), ErrorKind::ConnectionRefused);
+    assert_eq!(address_of(&local.act("restart", json!({"nodes": ["n1"]}))), address);
+}
+
 #[test]
 fn the_api_outlives_every_node_and_a_leave_ends_only_one() {
     let local = Local::start("2");

@@ -115,7 +115,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { agent, lease, commands, cleanup, .. } = args;
     log_queue::start(Format::Text)?;
     check_lease(lease).map_err(|problem| Failure::input("lease", problem))?;
-    commands.check_timeouts()?;
+    commands.check_timeouts(cleanup)?;
     let rules = commands.rules(lease);
     check_rule(rules.replication.as_ref()).map_err(Failure::Input)?;
 

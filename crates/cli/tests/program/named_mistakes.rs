@@ -18,6 +18,10 @@ fn lead_refuses_a_timeout_of_zero_for_any_hook() {
         refused("--command-timeout", hook);
     }
     refused("--follow-timeout", "--on-follow");
+
+    let cleanup = "lead --group g --follow-timeout 0s --on-follow true --cleanup --agent";
+    let ended = headcount(&Vec::from_iter(cleanup.split(' ').chain([agent.http.as_str()])));
+    assert_eq!(ended.code, Some(0), "a cleanup never follows: {}", ended.stderr);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::sync::mpsc;
 
 use crate::message::{Reply, Request};
 use crate::network::{Network, Peers};
@@ -28,13 +29,16 @@ struct LogState {
 
 /// Updates [`SharedState::lost_logs`] until the voter is dropped. This is a task of its own, so
 /// that waiting for silent voters delays no election.
-pub(crate) async fn watch<N: Network>(weak: Weak<SharedState<N>>) {
+///
+/// While the voter takes part in a Raft cluster, the task sleeps until `absences` reports otherwise.
+pub(crate) async fn watch<N: Network>(
+    weak: Weak<SharedState<N>>,
+    mut absences: mpsc::Receiver<()>,
+) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(voter) = weak.upgrade() else { return };
-        // A Raft leader that has lost its majority still sends its log to a learner.
-        let takes_part = voter.admitted_ids().contains(&voter.id)
-            && voter.hears_leader().await.unwrap_or_default();
+        let takes_part = voter.takes_part(voter.hears_leader().await.unwrap_or_default());
         let peers = voter.peers.clone();
         let names = voter.voters.names.clone();
         let own_name = voter.name.clone();
@@ -49,6 +53,11 @@ pub(crate) async fn watch<N: Network>(weak: Weak<SharedState<N>>) {
         logs.push(LogState { name: own_name, id: voter.id, is_empty, admitted });
         *voter.lost_logs.lock().unwrap_or_else(PoisonError::into_inner) =
             lost_majority(&logs, names.len());
+        drop(voter);
+
+        if takes_part && absences.recv().await.is_none() {
+            return;
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::ChangeMembers;
 use openraft::error::Fatal;
+use tokio::sync::mpsc;
 
 use crate::age::AGE_KEY;
 use crate::dialer::Dialer;
@@ -30,8 +31,8 @@ const PROBLEM_CHECKS: u32 = 10;
 const LEASE_HEARTBEATS: u32 = 20;
 
 /// Maintains the Raft cluster and updates this voter's problem, until the voter is dropped or
-/// openraft fails.
-pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
+/// openraft fails. Reports to `absences` while the voter takes no part in that cluster.
+pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>, absences: mpsc::Sender<()>) {
     let mut known = None;
     let mut leaderless = 0;
     let mut incomplete = 0;
@@ -43,6 +44,11 @@ pub(crate) async fn maintain<N: Network>(voter: Weak<SharedState<N>>) {
 
         let limit = voter.running().heartbeat * 10;
         let hears_leader = voter.hears_leader().await.unwrap_or_default();
+        if !voter.takes_part(hears_leader) {
+            // A full channel has the report already.
+            let _ = absences.try_send(());
+        }
+
         // After a timeout, the next iteration tries again.
         let maintained = tokio::time::timeout(limit, voter.maintain_once(hears_leader)).await;
         if let Ok(Err(Failure::Stopped(fatal))) = maintained {

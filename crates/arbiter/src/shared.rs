@@ -97,6 +97,12 @@ impl<N: Network> SharedState<N> {
         self.running().raft.metrics().borrow().membership_config.membership().voter_ids().collect()
     }
 
+    /// Whether this voter is admitted to a Raft cluster that has a leader. Hearing a leader is not
+    /// enough, because a Raft leader that has lost its majority still sends its log to a learner.
+    pub(crate) fn takes_part(&self, hears_leader: bool) -> bool {
+        hears_leader && self.admitted_ids().contains(&self.id)
+    }
+
     pub(crate) fn is_banned(&self, member: &str) -> bool {
         let node = self.node.get().and_then(WeakNode::upgrade);
         node.is_some_and(|node| node.bans().iter().any(|ban| ban.name.as_str() == member))

@@ -205,8 +205,9 @@ impl<N: Network> Voter<N> {
             is_stopping: tokio::sync::RwLock::new(false),
         });
 
-        tokio::spawn(maintain(Arc::downgrade(&voter)).instrument(span.clone()));
-        tokio::spawn(lost_logs::watch(Arc::downgrade(&voter)).instrument(span.clone()));
+        let (report_absence, absences) = tokio::sync::mpsc::channel(1);
+        tokio::spawn(maintain(Arc::downgrade(&voter), report_absence).instrument(span.clone()));
+        tokio::spawn(lost_logs::watch(Arc::downgrade(&voter), absences).instrument(span.clone()));
         tokio::spawn(measure_disk(Arc::downgrade(&voter)).instrument(span));
         Ok(Voter(voter))
     }

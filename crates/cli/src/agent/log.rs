@@ -5,7 +5,7 @@
 //! - A burst of similar events is logged as one line with their count in `members`, except at the
 //!   level `debug`.
 //! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The
-//!   count of dropped lines is the only exception.
+//!   exceptions are the count of dropped lines, and an error that ends the agent.
 
 use std::io;
 use std::sync::OnceLock;

@@ -65,6 +65,13 @@ pub fn program_command() -> Command {
     command
 }
 
+/// Clears the environment of a command. Only the variable stays that tells a program where to count
+/// the lines that it runs.
+pub fn clear_environment(command: &mut Command) -> &mut Command {
+    const COVERAGE_FILE: &str = "LLVM_PROFILE_FILE";
+    command.env_clear().envs(std::env::var_os(COVERAGE_FILE).map(|file| (COVERAGE_FILE, file)))
+}
+
 /// Starts the program with these environment variables, and with pipes for its output.
 pub fn spawn(variables: &[(&str, &str)], args: &[&str]) -> Running {
     let mut command = program_command();

@@ -23,8 +23,8 @@ pub use agent::{Agent, lead_files};
 #[cfg(target_os = "linux")]
 pub use capture::Capture;
 pub use commands::{
-    Finished, assert_refused, headcount, headcount_with, headcount_without_reader, program_command,
-    spawn,
+    Finished, assert_refused, clear_environment, headcount, headcount_with,
+    headcount_without_reader, program_command, spawn,
 };
 pub use distance::Distance;
 pub use headcount_tiers::skip;

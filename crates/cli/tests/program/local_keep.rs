@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use headcount_tests::{
-    Running, assert_refused, eventually, exchange, headcount, program_command, signal,
+    Running, assert_refused, clear_environment, eventually, exchange, headcount, program_command,
+    signal,
 };
 use serde_json::{Value, json};
 
@@ -72,7 +73,10 @@ impl Local {
         let folder = Path::new(PROGRAM).parent().expect("a folder").display();
         let path = format!("{folder}:{}", std::env::var("PATH").expect("a path"));
         let mut shell = Command::new("sh");
-        shell.args(["-c", line]).env_clear().env("PATH", path).env("HEADCOUNT_AGENT", &self.http);
+        clear_environment(&mut shell)
+            .args(["-c", line])
+            .env("PATH", path)
+            .env("HEADCOUNT_AGENT", &self.http);
         shell
     }
 

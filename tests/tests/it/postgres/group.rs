@@ -6,7 +6,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use headcount_tests::{Host, Namespace, eventually, in_namespace, program, skip};
+use headcount_tests::{
+    Host, Namespace, clear_environment, eventually, in_namespace, program, skip,
+};
 use serde_json::Value;
 
 const GUIDE: &str = include_str!("../../../../docs/postgres.md");
@@ -166,7 +168,7 @@ impl Group {
     fn shell(&self, host: usize, script: &str) -> Command {
         let version = self.version;
         let mut command = self.hosts[host].command("bash");
-        command.arg("-ec").arg(format!("{TOOLS}{script}")).env_clear().envs([
+        clear_environment(&mut command).arg("-ec").arg(format!("{TOOLS}{script}")).envs([
             ("PATH", "/usr/local/bin:/run/tools:/usr/sbin:/usr/bin:/sbin:/bin"),
             ("HOME", "/run/home"),
             ("LANG", "C.UTF-8"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::{Command, Output};
 
-use headcount_tests::{Host, Namespace, program};
+use headcount_tests::{Host, Namespace, clear_environment, program};
 use tempfile::TempDir;
 
 use crate::manual::project;
@@ -91,7 +91,7 @@ impl Site {
     /// Runs a script up to its first failure, and for at most 90 s.
     pub(super) fn output(&self, host: usize, script: &str) -> Output {
         let mut command = self.hosts[host].command("timeout");
-        command.env_clear().env("PATH", "/run/tools:/usr/sbin:/usr/bin:/sbin:/bin");
+        clear_environment(&mut command).env("PATH", "/run/tools:/usr/sbin:/usr/bin:/sbin:/bin");
         command.args(["90", "bash", "-eu", "-o", "pipefail", "-c"]);
         command.arg(format!("cd /run/site; exec 2>&1\n{script}")).output().expect("nsenter runs")
     }

@@ -20,7 +20,7 @@ use crate::harness::{node, replica, start, wait_until, with_timeout};
 
 /// Responds after the requested number of milliseconds. 0 means never, 1 an immediate error.
 #[derive(Clone)]
-struct ScriptedService;
+pub(crate) struct ScriptedService;
 
 impl Service<u64> for ScriptedService {
     type Response = ();
@@ -43,13 +43,13 @@ impl Service<u64> for ScriptedService {
     }
 }
 
-async fn next<D: Discover + Unpin>(discover: &mut D) -> Change<D::Key, D::Service> {
+pub(crate) async fn next<D: Discover + Unpin>(discover: &mut D) -> Change<D::Key, D::Service> {
     let change = std::future::poll_fn(|context| Pin::new(&mut *discover).poll_discover(context));
     let change = with_timeout(change).await.expect("the node runs");
     change.unwrap_or_else(|_| panic!("it cannot fail"))
 }
 
-async fn weighed<D: Discover<Service = Weighed<ScriptedService>> + Unpin>(
+pub(crate) async fn weighed<D: Discover<Service = Weighed<ScriptedService>> + Unpin>(
     discover: &mut D,
 ) -> Weighed<ScriptedService> {
     match next(discover).await {
@@ -58,7 +58,7 @@ async fn weighed<D: Discover<Service = Weighed<ScriptedService>> + Unpin>(
     }
 }
 
-fn scripted_service(_: &Replica<SocketAddr>) -> ScriptedService {
+pub(crate) fn scripted_service(_: &Replica<SocketAddr>) -> ScriptedService {
     ScriptedService
 }
 

@@ -6,5 +6,6 @@ mod harness;
 mod idle_clients;
 mod load;
 mod mirrors;
+mod options;
 mod retries;
 mod zones;

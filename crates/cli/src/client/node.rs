@@ -377,6 +377,31 @@ mod tests {
     use crate::show::summary::tests::{member, view};
 
     #[test]
+    fn a_table_of_an_older_release_shows_its_failures_and_no_health_level() {
+        let statuses =
+            [("n1", "alive"), ("b", "suspect"), ("c", "failed"), ("d", "left"), ("e", "alive")];
+        let mut table = view(statuses.map(|(name, status)| member(name, status)).to_vec());
+        table.failed_lately = 1;
+        table.problems = problems_of_table(&table);
+
+        let [old, failed] = &table.problems[..] else { panic!("{:?}", table.problems) };
+        assert!(old.kind == OLD_RELEASE && old.message.starts_with("n1 runs an older release"));
+        assert!(failed.is(ProblemKind::Failed) && failed.remedy.is_some());
+        assert_eq!((failed.about.as_deref(), &*failed.message), (Some("c"), "failed 12 min ago"));
+
+        let health = health_of_table(&table);
+        assert_eq!((health.present, health.suspect, health.missing), (3, 1, 1));
+        assert_eq!((&*health.level, health.share), (UNKNOWN_LEVEL, 0.75));
+        assert_eq!(health.problems, table.problems);
+    }
+
+    #[test]
+    fn a_table_names_a_limited_number_of_failures() {
+        let failed = (0..100).map(|number| member(&format!("m{number}"), "failed"));
+        assert_eq!(problems_of_table(&view(failed.collect())).len(), 1 + FAILED_MAX);
+    }
+
+    #[test]
     fn only_a_joined_member_of_the_same_cluster_proves_that_it_still_runs() {
         let (down, source) = (member("b", "failed"), view(Vec::new()));
         for case in 0..16 {

@@ -27,7 +27,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::{Expect, Fault, Targets};
+    use crate::{Expect, ExtraFault, ExtraFaultKind, Fault, Targets};
 
     const SEC: Duration = Duration::from_secs(1);
 
@@ -42,7 +42,9 @@ mod tests {
         let built = Scenario::new("built", 3, 90 * SEC)
             .fault(Fault::crash(SEC, Targets::nodes(&["n1"])))
             .fault(Fault::partition(2 * SEC, 3 * SEC, &[&["n0"], &["n1-n2"]]))
+            .extra_fault(ExtraFault::new(ExtraFaultKind::Sidecar, SEC, Targets::nodes(&["n2"])))
             .expect(Expect { no_false_failures: false, ..Expect::default() });
+        assert_eq!(built.extra_faults.len(), 1);
         assert_eq!(Scenario::from_toml(&built.to_toml().unwrap()), Ok(built));
     }
 }

@@ -215,6 +215,72 @@ fn a_replay_is_filtered_by_node_and_member() {
 }
 
 #[test]
+fn a_replay_describes_each_kind_of_message() {
+    // n1 misses 30 joins, so its table differs from the others by more than one sketch can hold.
+    let behind = "{kind='partition',at='1s',until='4s',nodes=['n1']},{kind='add',at='2s',count=30}";
+    for (faults, setting, node, messages) in [
+        (
+            "{kind='corrupt',at='1s',rate=1,nodes=['n1']}",
+            "duration=4s",
+            "n1",
+            &[" unreadable (wrong checksum; the frame was damaged in transit), "][..],
+        ),
+        (
+            "{kind='namesake',at='1s',nodes=['n1']}",
+            "duration=2s",
+            "n1#2",
+            &[" refuse (", ": the live member at 10.0.0.2:7946 has the name n1), "],
+        ),
+        (
+            "{kind='write',at='1s',nodes=['n1']}",
+            "duration=2s",
+            "n1",
+            &[" store (", " bytes about keys), "],
+        ),
+        (
+            "{kind='power-off',at='1s',nodes=['n2']}",
+            "engine.detector=lifeguard",
+            "n1",
+            &[" nack #"],
+        ),
+        (
+            behind,
+            "engine.exchange=sketch",
+            "n1",
+            &[
+                " sketch (16 symbols from 0 on, 35 live), ",
+                " more (",
+                " symbols from 16 on), ",
+                " more (too many differences), ",
+                " wants (0 members), ",
+            ],
+        ),
+    ] {
+        let faults = format!("--set=faults=[{faults}]");
+        let replay = ["sim", "replay", "cluster", "--set=duration=8s", &faults, "--set", setting];
+        let text = run(&[&replay[..], &["--node", node]].concat(), 0).stdout;
+        for message in messages {
+            assert!(text.contains(message), "{message:?} is not in\n{text}");
+        }
+    }
+}
+
+#[test]
+fn a_file_in_an_unknown_encoding_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = path(&dir, "encoded.toml");
+    for (bytes, problem) in [
+        (&b"name='caf\xe9'\n"[..], "invalid utf-8 sequence of 1 bytes from index 9"),
+        // UTF-16 without a byte order mark.
+        (b"n\0a\0m\0e\0", "it is not UTF-8 text"),
+    ] {
+        fs::write(&file, bytes).expect("written");
+        let error = format!("{file}: cannot be read: {problem}; save it as UTF-8");
+        assert_refused(&["sim", "run", &file], &[&error]);
+    }
+}
+
+#[test]
 fn a_failing_scenario_shrinks_to_its_essential_fault() {
     let dir = write_scenarios(&[UNFAIR, CALM]);
     let (unfair, small) = (path(&dir, "unfair.toml"), path(&dir, "small.toml"));

@@ -144,3 +144,19 @@ fn an_error_about_a_type_shows_a_line_that_is_valid() {
         }
     }
 }
+
+#[test]
+fn fields_that_contradict_each_other_are_refused() {
+    let swap = "swap: needs addresses in use, and all nodes down; drop `new_address`, `interval`";
+    for (fault, problem) in [
+        ("'restart', random = 2, swap = true, new_address = true", swap),
+        ("'restart', random = 2, swap = true, interval = '1s'", swap),
+        (
+            "'partition', nodes = ['n1'], sides = [['n2']]",
+            r#"has both `nodes` and `sides`; list all sides, as in sides = [["n0-n1"], ["n2"]]"#,
+        ),
+    ] {
+        let error = read(KIND, fault).expect_err(fault);
+        assert!(error.ends_with(problem), "{error}");
+    }
+}

@@ -236,3 +236,112 @@ fn equal_faults_share_their_lines() {
         assert_eq!(found, 1, "{start} in {output}");
     }
 }
+
+/// The texts of the faults and their ends in a run of five nodes.
+fn actions(fault: &str) -> Vec<String> {
+    let faults = format!("--set=faults=[{{at='1s',{fault}}}]");
+    let run = headcount(&["sim", "run", "cluster", "--set=duration=3s", &faults, "--json"]).json();
+    list(&run["timeline"])[1..].iter().map(|item| text(&item["text"]).to_owned()).collect()
+}
+
+#[test]
+fn a_fault_is_described_with_its_values() {
+    for (fault, action) in [
+        ("kind='loss',rate=0.1,direction='in'", "began to drop 10 % of the datagrams to all nodes"),
+        ("kind='streams',how='cut',nodes=['n1']", "began to reset TCP connections to and from n1"),
+        (
+            "kind='streams',how='refuse',direction='out',nodes=['n1']",
+            "began to refuse TCP connections from n1",
+        ),
+        ("kind='second_address',nodes=['n1']", "made n1 send from a second address"),
+        ("kind='sidecar',nodes=['n1']", "put n1 behind sidecar proxies"),
+        ("kind='port_mapping',random=2", "made 2 random nodes send from another port, as with NAT"),
+        (
+            "kind='reject_new_flows',protocol='tcp',nodes=['n1']",
+            "made firewalls reject new TCP flows to n1",
+        ),
+        (
+            "kind='link_loss',rate=0.1,from=['n1']",
+            "began to drop 10 % of the datagrams from n1 to all nodes",
+        ),
+        (
+            "kind='link_latency',latency.uniform={from='2ms',to='4ms'},to=['n1','n2']",
+            "added 2 ms to 4 ms of latency from all nodes to n1 and n2",
+        ),
+        (
+            "kind='latency',latency.log_normal={median='2ms',sigma=0.5},nodes=['n1']",
+            "added about 2 ms of latency to and from n1",
+        ),
+        ("kind='seeds',seeds=['n2','n3'],nodes=['n1']", "gave n1 a new list of 2 seeds"),
+        ("kind='slow',per_message='1ms',nodes=['n1']", "slowed n1 down to 1 ms per message"),
+        (
+            "kind='slow',per_message='1ms',cpu=0.5,late_by='5ms',nodes=['n1']",
+            "slowed n1 down to 1 ms per message, with 50 % of a CPU, with timers late by up to 5 ms",
+        ),
+        (
+            "kind='clock',jump='-2s',drift=-0.1,nodes=['n1']",
+            "made the clock of n1 jump back by 2 s and run 10 % slow",
+        ),
+        (
+            "kind='restart',swap=true,nodes=['n1-n2']",
+            "killed and restarted n1, n2, at each other's addresses",
+        ),
+        (
+            "kind='restart',new_address=true,cluster='other',nodes=['n1-n2']",
+            "killed and restarted n1, n2, each at a new address, in another cluster",
+        ),
+    ] {
+        assert_eq!(actions(fault), [action], "{fault}");
+    }
+}
+
+#[test]
+fn a_clock_drift_has_an_end_and_a_jump_has_none() {
+    assert_eq!(
+        actions("kind='clock',drift=0.1,until='2s',nodes=['n1']"),
+        ["made the clock of n1 run 10 % fast", "ended the clock drift at n1"]
+    );
+    assert_eq!(
+        actions("kind='clock',jump='2s',until='2s',nodes=['n1']"),
+        ["made the clock of n1 jump ahead by 2 s"]
+    );
+}
+
+#[test]
+fn the_delays_of_a_repeated_fault_name_the_step_that_they_count_from() {
+    let pauses = "{kind='pause',at='5s',until='28s',frozen='8s',open='4s',nodes=['n1']}";
+    let partitions = "{kind='partition',at='5s',until='22s',cut='8s',open='4s',nodes=['n1']}";
+    let kills = "{kind='kill',at='5s',nodes=['n1']},{kind='restart',at='10s',nodes=['n1']},\
+                 {kind='kill',at='15s',nodes=['n1']},{kind='restart',at='20s',nodes=['n1']},\
+                 {kind='kill',at='25s',nodes=['n1']}";
+    for (faults, steps) in [
+        (pauses, &[("n1 declared failed", "a pause began"), ("n1 back", "a pause ended")][..]),
+        (partitions, &[("n1 declared failed", "a partition began"), ("n1 back", "a heal")]),
+        (kills, &[("n1 declared failed", "each stop")]),
+    ] {
+        let output =
+            headcount(&["sim", "run", "cluster", "--set", &format!("faults=[{faults}]")]).stdout;
+        for (start, step) in steps {
+            let line = timeline(&output).into_iter().find(|line| line.starts_with(start));
+            let origin = line.and_then(|line| line.rsplit_once(" after "));
+            assert_eq!(origin.map(|(_, origin)| origin), Some(*step), "{start} in {output}");
+        }
+    }
+}
+
+#[test]
+fn a_false_failure_is_attributed_to_the_member_the_reporter_or_the_network() {
+    let loss = "faults=[{kind='loss',at='5s',rate=1,nodes=['n1']}]";
+    for (setting, detector, why) in [
+        (loss, "observers", "behind a faulty link"),
+        (loss, "swim", "the reporter was behind a faulty link"),
+        ("faults=[{kind='loss',at='5s',rate=0.7}]", "swim", "on a faulty network"),
+        ("faults=[{kind='reject',at='5s',nodes=['n1']}]", "observers", "behind a firewall"),
+        ("faults=[{kind='slow',at='5s',per_message='9s',nodes=['n1']}]", "observers", "slow"),
+        ("wills.hang_ups=[{at='5s',down='8s',nodes=['n1']}]", "observers", "behind closed ports"),
+    ] {
+        let detector = format!("--set=engine.detector={detector}");
+        let output = headcount(&["sim", "run", "cluster", "--set", setting, &detector]).stdout;
+        assert!(output.contains(&format!(" (not dead, but {why}): ")), "{why} in {output}");
+    }
+}

@@ -187,3 +187,30 @@ fn no_leader(group: &str, status: &Status, is_stuck: bool) -> Option<Problem> {
             .without_secrets(),
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_obstacle_to_an_election_has_its_reason_and_its_remedy() {
+        let mut status = Status::default();
+        status.waits_for = vec!["a".to_owned(), "b".to_owned()];
+        for (obstacle, expected) in [
+            (Obstacle::TooFew(1), "it waits for the position of 1 of a and b; start them"),
+            (Obstacle::TooFew(2), "it waits for the position of a and b; start them"),
+            (Obstacle::Behind, "all candidates exceed --max-lag; bring the last leader back"),
+            (
+                Obstacle::NoneStands,
+                "no candidate has enough data; see why --check fails on the most up-to-date host",
+            ),
+        ] {
+            status.obstacle = Some(obstacle);
+            let text = |is_stuck| problem("db", &status, is_stuck).expect("a problem").text;
+            let expected = format!("nobody leads db: {expected}");
+            assert_eq!(text(false), expected);
+            let last_resort = "or risk lost writes with `headcount lead --group db --accept-loss`";
+            assert_eq!(text(true), format!("{expected}, {last_resort}"));
+        }
+    }
+}

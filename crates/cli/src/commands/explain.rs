@@ -281,4 +281,13 @@ mod tests {
         assert!(shown.contains("39 s ago  refuted the suspicion\n"), "{shown}");
         assert!(shown.ends_with("9.0 s ago  returned"), "{shown}");
     }
+
+    #[test]
+    fn an_alive_claim_is_a_restart_unless_it_is_the_first() {
+        let mut up = member("n5", "alive");
+        let restart = ClaimView { generation: 8, ..claim(9.0, "alive", &up) };
+        up.history = vec![claim(40.0, "alive", &up), restart];
+        let expected = [(40.0, "was up".to_owned()), (9.0, "restarted".to_owned())];
+        assert_eq!(time_line(&up), expected);
+    }
 }

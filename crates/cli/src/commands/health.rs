@@ -410,4 +410,18 @@ mod tests {
         assert!(text.contains("for a restart; without one, the level is CRITICAL"), "{text}");
         assert!(shown(&HealthView { present: 19, ..health }, &view).starts_with("HEALTHY  "));
     }
+
+    #[test]
+    fn the_own_health_of_a_node_is_shown_only_if_it_is_bad() {
+        let (health, view) = critical();
+        for (local_health, warning, is_shown) in
+            [(0, WARNING - 1, false), (2, 0, true), (0, WARNING, true)]
+        {
+            let text = shown(&HealthView { local_health, warning, ..health.clone() }, &view);
+            let line = format!(
+                "\nthis node: local health {local_health} (0 is good), early warning {warning} %\n"
+            );
+            assert_eq!(text.contains(&line), is_shown, "{text}");
+        }
+    }
 }

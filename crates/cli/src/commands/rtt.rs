@@ -118,4 +118,13 @@ mod tests {
                         b     a   -           -        -\n-: not measured";
         assert!(text.starts_with(expected), "{text}");
     }
+
+    #[test]
+    fn a_fault_explains_a_direction_without_measurements() {
+        let direction = Direction { from: "a".to_owned(), to: "b".to_owned(), link: None };
+        let fault = LinkFault::OneWay { from: "a".to_owned(), to: "b".to_owned() };
+        let note = format!("\n{fault}");
+        let text = text(&[direction], Some(fault), &Terminal::PLAIN);
+        assert!(text.ends_with(&note) && !text.contains("not measured"), "{text}");
+    }
 }

@@ -313,7 +313,7 @@ fn describe(census: &CensusView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::summary::tests::{member, view};
+    use crate::show::summary::tests::{member, problem, view};
 
     #[test]
     fn a_member_is_silent_only_if_it_answers_in_neither_way() {
@@ -358,5 +358,43 @@ mod tests {
             ..result
         };
         assert_eq!(describe(&one), "census: 7 of 8 members hold this view; a holds another view");
+    }
+
+    #[test]
+    fn a_down_member_that_runs_outside_the_cluster_is_not_called_silent() {
+        let down = |names: &[&str]| DownMembers {
+            asked: 2,
+            not_asked: 0,
+            not_joined: names.iter().copied().map(String::from).collect(),
+        };
+        let starts = |note: Option<String>, text| note.is_some_and(|note| note.starts_with(text));
+        assert_eq!(down(&[]).not_joined_note(), None);
+        assert!(starts(down(&["b"]).not_joined_note(), "b runs, but has not joined"));
+        assert!(starts(down(&["b"]).silent_note(), "1 member listed as down did not answer"));
+        assert!(starts(down(&["b", "c"]).not_joined_note(), "b and c run, but have not joined"));
+        assert_eq!(down(&["b", "c"]).silent_note(), None);
+    }
+
+    #[test]
+    fn the_next_step_in_a_likely_partition_depends_on_what_the_census_has_asked() {
+        let calm = view(vec![member("n1", "alive"), member("b", "failed")]);
+        let problems = vec![problem("cut_off", None, ["b is silent", "ask with --node"])];
+        let cut_off = View { problems, ..calm.clone() };
+        let census = CensusView {
+            agree: 1,
+            differ: 0,
+            other_views: 0,
+            silent: 0,
+            differing: Vec::new(),
+            unheard: Vec::new(),
+        };
+        let answers = |down| Answers { views: Views::of(&cut_off), census: census.clone(), down };
+
+        assert_eq!(next_step(&calm, None), None);
+        assert_eq!(next_step(&cut_off, None), Some("ask with --node"));
+        assert_eq!(next_step(&cut_off, Some(&answers(None))), Some("ask with --node"));
+        let down = DownMembers { asked: 1, not_asked: 0, not_joined: Vec::new() };
+        let step = next_step(&cut_off, Some(&answers(Some(down)))).expect("a step");
+        assert!(step.starts_with("check the machines of the silent members"), "{step}");
     }
 }

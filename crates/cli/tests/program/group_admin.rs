@@ -76,3 +76,23 @@ fn accept_loss_fails_if_it_had_no_effect() {
         assert!(finished.stderr.contains("no loss"), "{}", finished.stderr);
     }
 }
+
+#[cfg(feature = "system-tests")]
+#[test]
+fn a_pause_or_its_end_fails_if_the_leader_never_confirms_it() {
+    let unconfirmed = (200, r#"{"leader": "pg1", "is_paused": true, "unconfirmed": ["pg1"]}"#);
+    let cases = [
+        ("pause", "db is paused, but not yet on pg1: "),
+        ("resume", "db stays paused until pg1 answers, which may still be primary"),
+    ];
+    // Both commands wait for ten seconds.
+    thread::scope(|scope| {
+        for (command, error) in cases {
+            scope.spawn(move || {
+                let finished = run_against(vec![unconfirmed], &[command, "db"]);
+                assert_eq!((finished.code, finished.stdout.as_str()), (Some(1), ""));
+                assert!(finished.stderr.contains(error), "{}", finished.stderr);
+            });
+        }
+    });
+}

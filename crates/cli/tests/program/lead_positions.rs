@@ -97,6 +97,7 @@ fn a_replica_leads_a_new_group_only_with_accept_loss_and_stays_promoted_in_a_pau
     for command in ["leaders", "health"] {
         until(agent, command, "g is PAUSED");
     }
+    assert_refused(&["resign", "g", "--agent", &agent.http], &["g is paused; resume it first"]);
     assert!(signal("TERM", lead.id()));
     assert_eq!((lead.wait(), leads(agent)), (Some(0), [200; 2]));
     assert_eq!(voter.written("a.log"), "promote\n");

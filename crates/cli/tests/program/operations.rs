@@ -1,4 +1,4 @@
-use headcount_tests::{Agent, eventually, headcount};
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
 
 fn ok(arguments: &[&str], agent: &Agent) -> String {
     let ended = headcount(&[arguments, &["--agent", &agent.http]].concat());
@@ -44,6 +44,12 @@ fn an_operator_evicts_a_member_and_lets_it_return() {
     eventually("b is back", || status(&a, "b").as_deref() == Some("alive"));
     let again = headcount(&["unban", "b", "--agent", &a.http]);
     assert!(again.stderr.contains("no ban of b"), "{}", again.stderr);
+
+    let hints = ["no member is called typo, and the name will be kept out for 1h", "--yes"];
+    assert_refused(&["evict", "typo", "--agent", &a.http], &hints);
+    assert!(!ok(&["bans"], &a).contains("typo"));
+    ok(&["evict", "typo", "--yes"], &a);
+    assert!(ok(&["bans"], &a).contains("typo"));
 }
 
 #[test]
@@ -87,4 +93,15 @@ fn an_agent_joins_through_other_seeds() {
     assert!(refused.stdout.contains("nothing listens there"), "{}", refused.stdout);
     let joined = ok(&["join", &a.gossip], &b);
     assert!(joined.ends_with("joined: 2 members up\n"), "{joined}");
+}
+
+#[test]
+fn without_an_agent_only_a_command_that_can_read_from_a_node_offers_that() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = format!("unix:{}/socket", folder.path().display());
+    for (command, is_offered) in [("members", true), ("drain", false)] {
+        let error = headcount(&[command, "--agent", &socket]).stderr;
+        assert!(error.contains("the agent is not running"), "{error}");
+        assert_eq!(error.contains("pass --node its gossip address"), is_offered, "{error}");
+    }
 }

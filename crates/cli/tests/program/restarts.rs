@@ -16,6 +16,10 @@ fn members_lists_the_release_of_each_live_member() {
             let shown = headcount(&[&["members", "--releases", "--json"], &source[..]].concat());
             shown.json() == json!({ "a": release, "b": release })
         });
+        eventually("the table has both", || {
+            let shown = headcount(&[&["members", "--releases"], &source[..]].concat());
+            shown.stdout == format!("name  release\na     {release}\nb     {release}\n")
+        });
     }
 }
 

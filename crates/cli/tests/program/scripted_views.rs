@@ -1,0 +1,89 @@
+//! Answers that a real agent gives only for a moment, from a scripted agent.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::thread;
+
+use headcount_tests::{Agent, eventually, headcount};
+use serde_json::{Value, json};
+
+/// Starts an agent that has a document for each of these paths, and returns its address. It never
+/// answers a path whose document is null, and knows no other path.
+fn scripted_agent(documents: Value) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let unknown = json!({"error": {"code": "unknown_path", "message": "no such path"}});
+    thread::spawn(move || {
+        let mut open = Vec::new();
+        for stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
+            let (status, body) = match documents.get(path) {
+                Some(Value::Null) => {
+                    open.push(stream);
+                    continue;
+                }
+                Some(document) => (200, document.to_string()),
+                None => (404, unknown.to_string()),
+            };
+            let length = body.len();
+            // On a busy host, the command may have given up already.
+            let _ =
+                write!(&stream, "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n{body}");
+        }
+    });
+    address
+}
+
+/// The view of the agent `a`, which has the peer `b`.
+fn view_of_a_pair() -> Value {
+    let a = Agent::start("a", &[]);
+    let _b = Agent::start("b", &["--seed", &a.gossip]);
+    let mut view = Value::Null;
+    eventually("a is in contact with b", || {
+        view = a.view();
+        view["live"] == 2 && view["joined"] == true && view["doubt"].is_null()
+    });
+    view["problems"] = json!([]);
+    view
+}
+
+#[test]
+fn view_takes_a_census_before_it_reports_a_difference_in_the_sample() {
+    let mut view = view_of_a_pair();
+    view["agree"] = json!(0);
+    view["of"] = json!(1);
+    for (agree, differ, silent, is_converged) in
+        [(2, 0, 0, true), (1, 1, 0, false), (1, 0, 1, false)]
+    {
+        let mut counted = view.clone();
+        counted["census"] = json!({
+            "agree": agree, "differ": differ, "other_views": differ, "silent": silent,
+            "differing": [], "unheard": [],
+        });
+        let agent = scripted_agent(json!({"/v1/view": view, "/v1/view?census=true": counted}));
+        let shown = headcount(&["view", "--agent", &agent]);
+        assert_eq!(shown.code, Some(0), "{}", shown.stderr);
+        let verdict = if is_converged { "converged (1 peer compared)" } else { "converging" };
+        assert!(shown.stdout.contains(verdict), "{}", shown.stdout);
+    }
+}
+
+#[test]
+fn wait_fails_if_the_agent_does_not_tell_whether_it_has_caught_up() {
+    let view = view_of_a_pair();
+    let slow = json!({"/v1/view": view, "/v1/caught-up": null});
+    let old = json!({"/v1/view": view});
+    for (documents, code, error) in [
+        (slow, 1, "a has not finished comparing itself with its peers"),
+        (old, 2, "a runs release 0.1.2 or older"),
+    ] {
+        let agent = scripted_agent(documents);
+        eventually(error, || {
+            let ended = headcount(&["wait", "--caught-up", "--timeout", "0s", "--agent", &agent]);
+            assert_ne!(ended.code, Some(0), "{}", ended.stdout);
+            ended.code == Some(code) && ended.stderr.contains(error)
+        });
+    }
+}

@@ -12,5 +12,6 @@ mod hand_over;
 mod ledgers;
 mod lost_logs;
 mod members;
+mod problems;
 mod stack;
 mod suite;

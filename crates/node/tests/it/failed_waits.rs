@@ -13,14 +13,19 @@ async fn until_prints_the_seed_and_each_view() {
     let mut cluster = Cluster::new(41);
     let a = cluster.add("a", |builder| builder).await;
     cluster.add("b", |builder| builder.serving(Serving::Draining)).await;
+    cluster.add("c", |builder| builder).await;
     cluster.agreement().await;
-    let view = format!("view {:016x}: a alive, b alive (draining)", a.members().view_id());
+    cluster.cut(["a"], ["c"]);
 
     let message = panic_message(async move { cluster.until(|| false).await }).await;
-    assert_eq!(
-        message,
-        format!("the condition did not hold within an hour (seed 41)\n  a: {view}\n  b: {view}")
+    let view = format!("view {:016x}", a.members().view_id());
+    let expected = format!(
+        "the condition did not hold within an hour (seed 41)\n  \
+         a: {view}: a alive, b alive (draining), c alive (unreachable)\n  \
+         b: {view}: a alive, b alive (draining), c alive\n  \
+         c: {view}: a alive (unreachable), b alive (draining), c alive"
     );
+    assert_eq!(message, expected);
 }
 
 #[tokio::test(start_paused = true)]

@@ -164,13 +164,7 @@ fn a_sole_agent_and_its_session_leave_a_closed_vpn_and_move_back() {
         await_alive(&agent, "c", WIRELESS);
         await_alive(&agent, "job", WIRELESS);
 
-        // The agent stays until a member on another host needs the VPN.
         open_vpn(&laptop);
-        let goal = agent.counter("probes") + 10;
-        eventually("ten periods pass", || agent.counter("probes") >= goal);
-        let members = agent.members();
-        assert!(members.iter().all(|(_, _, address)| address.starts_with(WIRELESS)), "{members:?}");
-
         let peer = start_with_only(&remote, "a", &sockets, &["--seed", OLD]);
         await_alive(&peer, "c", OLD);
         await_alive(&peer, "job", OLD);

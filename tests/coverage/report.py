@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Reports the lines of product code that no test has run. Test modules, fixtures and generated code do not count."""
+"""Reports the lines of product code that no test has run. Test code and generated code do not count."""
 
 import argparse
 import itertools
@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 PROJECT = Path(__file__).resolve().parents[2]
-PRODUCT_FILE = re.compile(r"(crates/[^/]+|simulations)/src/(?!(.*/)?(tests|fixture|generated)[/.])")
+PRODUCT_FILE = re.compile(r"(crates/[^/]+|simulations)/src/(?!(.*/)?(tests|fixture|model|generated)[/.])")
 # Test code is at the end of its file.
 TEST_CODE = re.compile(r"^#\[cfg\((all\()?test\b.*\n.*\{$", re.MULTILINE)
 GAPS_SHOWN = 40

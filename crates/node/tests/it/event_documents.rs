@@ -15,7 +15,7 @@ const OTHER: &str = "10.0.0.9:7946";
 
 /// Events about one member, each with its name and its fields other than `member`.
 fn about_member(member: &Member) -> Vec<(Event, &'static str, Value)> {
-    let other: SocketAddr = OTHER.parse().unwrap();
+    let other: SocketAddr = OTHER.parse().expect("an address");
     let member = || member.clone();
     vec![
         (Event::Joined(member()), "joined", json!({})),
@@ -110,7 +110,7 @@ fn about_cluster(members: &Members, member: &Member) -> Vec<(Event, &'static str
 
 /// Events about this node, each with its name and its fields.
 fn about_this_node() -> Vec<(Event, &'static str, Value)> {
-    let address: SocketAddr = OTHER.parse().unwrap();
+    let address: SocketAddr = OTHER.parse().expect("an address");
     let time = Duration::from_millis(2_500);
     let refusal = SeedError::Refused.to_string();
     vec![

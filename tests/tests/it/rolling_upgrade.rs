@@ -147,6 +147,10 @@ fn upgrade_and_roll_back(test: &str, release: &str, order: SeedOrder, has_state_
             cluster.restart(&batch, present);
             if let [index] = batch[..] {
                 assert!(has_facts(&cluster.agents[index]), "n{index} has caught up too early");
+            } else {
+                // The next member would join through seeds that know only what they told each other.
+                let has_all = |index: &usize| has_facts(&cluster.agents[*index]);
+                eventually("the seeds have the facts", || batch.iter().all(has_all));
             }
         }
         cluster.wait_for_all_facts();

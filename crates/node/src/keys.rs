@@ -19,7 +19,6 @@
 //! # }
 //! ```
 
-use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -46,7 +45,7 @@ const FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// The hashes of the key lists whose warning has been logged. The set belongs to the process,
 /// because an agent and each of its sessions read the same list, and read a file again and again.
-static WARNED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
+static WARNED: Mutex<Vec<u64>> = Mutex::new(Vec::new());
 
 /// Draws a new key from the random number generator of the operating system.
 ///
@@ -150,13 +149,21 @@ fn parse(text: &str) -> Result<(KeyList, Option<String>), KeyListError> {
         // A dry run has no log, and must not use up the warning.
         let has_log = !tracing::dispatcher::get_default(Dispatch::is::<NoSubscriber>);
         (text, has_log).hash(&mut hasher);
-        let is_new = WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(hasher.finish());
-        if is_new {
+        if is_first_warning(hasher.finish()) {
             // Not a `Problem`: the comment may be intended.
             tracing::event!(tracing::Level::WARN, "{warning}");
         }
     }
     Ok((keys, warning))
+}
+
+fn is_first_warning(hash: u64) -> bool {
+    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_first = !warned.contains(&hash);
+    if is_first {
+        warned.push(hash);
+    }
+    is_first
 }
 
 /// Reads a key file.

@@ -202,3 +202,33 @@ fn another_process_with_the_name_of_this_node_does_not_answer_for_a_seed() {
     }
     assert!(reconnect.answered().eq([(address(8), id(0)), (address(9), id(1))]));
 }
+
+/// Both seeds have failed for a tombstone time, but a member was at the first address in between.
+#[test]
+fn a_seed_that_was_a_live_member_in_a_round_begins_its_failures_anew() {
+    let seeds = [address(2), address(9)];
+    for (has_round, lost) in [(false, &seeds[..]), (true, &[])] {
+        let mut node = Node::with_seeds(3, &seeds);
+        seeds.iter().for_each(|seed| node.reconnect.stream_unanswered(START, *seed));
+        node.contacted(usize::from(has_round), 0);
+
+        set_status(&mut node.shared, 2, Status::Failed);
+        let now = after(RECENT_MS);
+        seeds.iter().for_each(|seed| node.reconnect.stream_unanswered(now, *seed));
+        assert_eq!(node.reconnect.lost_seeds(&node.shared.at(now)), lost);
+    }
+}
+
+#[test]
+fn no_seed_is_lost_while_one_of_them_has_not_failed_or_is_a_live_member() {
+    for (other, has_failed, lost) in [(8, true, 2), (8, false, 0), (1, true, 0)] {
+        let mut node = Node::with_seeds(2, &[address(9), address(other)]);
+        for now in [START, after(RECENT_MS)] {
+            node.reconnect.stream_unanswered(now, address(9));
+            if has_failed {
+                node.reconnect.stream_unanswered(now, address(other));
+            }
+        }
+        assert_eq!(node.reconnect.lost_seeds(&node.shared.at(after(RECENT_MS))).len(), lost);
+    }
+}

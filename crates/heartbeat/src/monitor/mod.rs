@@ -355,6 +355,16 @@ mod tests {
     }
 
     #[test]
+    fn a_monitor_tells_its_size_and_a_status_its_name() {
+        let mut monitor = HeartbeatMonitor::new(HeartbeatPolicy::fixed(SECOND), 10).unwrap();
+        assert!(monitor.is_empty());
+        monitor.record(id(0), at(0)).unwrap();
+        assert_eq!((monitor.is_empty(), monitor.len(), monitor.capacity()), (false, 1, 10));
+        let name = |ms| monitor.status(id(0), at(ms)).map(HeartbeatStatus::as_str);
+        assert_eq!([0, 3_000, 5_000].map(name), ["alive", "suspect", "failed"].map(Some));
+    }
+
+    #[test]
     fn thresholds_are_exact_and_events_come_within_a_tick() {
         let mut monitor = HeartbeatMonitor::new(HeartbeatPolicy::fixed(SECOND), 10).unwrap();
         monitor.record(id(0), at(1_000)).unwrap();

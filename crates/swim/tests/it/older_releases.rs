@@ -1,12 +1,12 @@
-//! What a joiner of release 0.1.3 receives.
+//! Members of release 0.1.3, and the calls that only drivers of older releases make.
 
 use std::time::Duration;
 
-use headcount_state::{MemberId, Name};
-use headcount_swim::StreamStep;
-use headcount_wire::{Frame, FrameMessage};
+use headcount_state::{MemberId, Name, Status};
+use headcount_swim::{Ban, StreamStep};
+use headcount_wire::{Body, Frame, FrameMessage};
 
-use crate::net::{Net, address, config, id, name};
+use crate::net::{self, Net, address, config, id, name};
 
 /// The members that node 0 sends to a joiner that supports only protocol version 1.
 fn join_as_older(net: &mut Net, joiner: usize) -> Vec<MemberId> {
@@ -60,4 +60,56 @@ fn a_node_that_stayed_alone_sends_its_missing_members_to_a_joiner_of_an_older_re
     net.run(config().detection_time * 4);
     assert_eq!(net.engine(0).cluster_health().missing, 1);
     assert!(join_as_older(&mut net, 1).contains(&id(9)));
+}
+
+#[test]
+fn a_forgotten_member_is_banned_only_while_a_member_of_an_older_release_is_live() {
+    for has_older_member in [false, true] {
+        let mut net = Net::converged(2, &config());
+        let now = net.now;
+        if has_older_member {
+            let life = net::identity(&name(5), address(5), 1, 5).life;
+            let older =
+                net::update(net::attributes(&name(5), address(5), life, 0), 0, Status::Alive);
+            let body = Body::Gossip { table: None };
+            let datagram = net::datagram(net.engine(1), config().cluster, &body, &[older]);
+            net.engine(0).receive(now, address(1), &datagram);
+        }
+
+        let [live, dead] = [1, 9].map(|node| Name::new(&name(node)).expect("a name"));
+        assert_eq!(net.engine(0).forget_members(now, vec![live, dead.clone()]), [dead]);
+        let banned = Vec::from_iter(net.engine(0).bans().iter().map(|ban| ban.name.id()));
+        assert_eq!(banned, Vec::from_iter(has_older_member.then_some(id(9))));
+    }
+}
+
+#[test]
+fn restored_bans_and_members_are_in_force() {
+    let mut net = Net::new(1, &config());
+    let now = net.now;
+    let [banned, missing] = [8, 9].map(|node| Name::new(&name(node)).expect("a name"));
+    let bans = vec![Ban { name: banned, until_ms: u64::MAX, reason: "stolen".to_owned() }];
+    net.engine(0).restore_bans(now, bans.clone(), 3);
+    net.engine(0).restore_members(now, [(missing, address(9), String::new(), Duration::ZERO)]);
+    net.run(config().detection_time * 4);
+
+    assert_eq!(net.engine(0).bans(), bans);
+    assert_eq!(net.engine(0).cluster_health().missing, 1);
+    let is_gone = net.engine(0).gone_members();
+    assert_eq!([0, 8, 9].map(|node| is_gone(id(node))), [false, true, false]);
+}
+
+#[test]
+fn an_earlier_snapshot_takes_the_present_agreement_and_keeps_its_members() {
+    let mut net = Net::new(2, &config());
+    let start = net.now;
+    let earlier = net.engine(0).snapshot(start);
+    net.join(1, 0);
+    net.run(config().period * 6);
+
+    let now = net.now;
+    let updated = net.engine(0).with_agreement(&earlier, now);
+    assert_eq!(updated.iter().count(), 1);
+    assert_eq!(updated.agreement(), net.engine(0).agreement(now));
+    assert_ne!(updated.agreement(), earlier.agreement());
 }

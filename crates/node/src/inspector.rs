@@ -531,6 +531,23 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn the_reply_of_a_release_without_details_gives_the_table_and_no_health() {
+        let settings = crate::Node::builder("c").name("a").bind("127.0.0.1:0").tag("role", "api");
+        let node = settings.clone().start().await.unwrap();
+        let inspector = Inspector::new(&settings).await.unwrap();
+        let reply = inspector.ask(ClusterId::of("c"), &[node.address()]).await.unwrap();
+        let current = inspector.decode(&reply).unwrap().view;
+
+        let table = ViewMessage::decode(&reply).unwrap().reply;
+        let Inspection { view, health, .. } =
+            inspector.decode(&ViewMessage::new(table).encode()).unwrap();
+        assert_eq!((&*view.node, &*view.cluster, view.live, view.failed_lately), ("a", "c", 1, 0));
+        assert_eq!((view.joined, view.view_id), (current.joined, current.view_id));
+        assert_eq!(view.members[0].tags["role"], "api");
+        assert!(health.is_none());
+    }
+
     #[test]
     fn no_text_of_a_document_keeps_a_control_character() {
         let mut document = json!({"problems": [{"text": "a\u{1b}[2Jb", "number": 1}]});

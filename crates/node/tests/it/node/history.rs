@@ -90,6 +90,21 @@ async fn a_history_survives_the_restart_of_its_observer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_long_pause_of_the_process_is_a_gap_in_the_history() {
+    for (pause_s, gaps, watched_s) in [(15, 0, 16), (600, 1, 1)] {
+        let observer = start("observer", &[]).await;
+        tokio::time::advance(Duration::from_secs(pause_s)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let report = observer.reliability();
+        assert_eq!(report.gaps, gaps, "{pause_s} s");
+        assert!(report.watched >= Duration::from_secs(watched_s), "{report:?}");
+        let all_ms = report.at_ms - report.since_ms.expect("it has begun");
+        let unwatched = Duration::from_millis(all_ms) - report.watched;
+        assert!(unwatched >= Duration::from_secs(gaps * pause_s), "{report:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unusable_history_file_fails_the_start() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("history");

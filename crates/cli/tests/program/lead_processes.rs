@@ -11,6 +11,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, SystemTime};
 
 use headcount_tests::{Agent, Running, assert_refused, eventually, signal, spawn};
+#[cfg(target_os = "linux")]
+use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use crate::lead::Voter;
 
@@ -79,6 +81,42 @@ fn a_program_that_stops_while_its_guard_is_stalled_demotes_the_service() {
     assert!(signal("TERM", candidate.id()));
     candidate.says("the watchdog is stalled");
     eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
+}
+
+/// Kills the guard of a program that has no file descriptors left for another guard. Returns the
+/// program's earlier limit.
+#[cfg(target_os = "linux")]
+fn kill_irreplaceable_guard(program: &mut Running) -> Rlimit {
+    let killed = guard(program).expect("it has a guard");
+    let exhausted = Rlimit { current: Some(0), ..getrlimit(Resource::Nofile) };
+    let limit = prlimit(Some(Pid::from_child(&program.0)), Resource::Nofile, exhausted);
+    assert!(signal("KILL", killed));
+    program.says("cannot start the watchdog");
+    limit.expect("it runs")
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_guard_that_cannot_start_is_tried_again() {
+    let voter = Voter::start();
+    let mut candidate = voter.candidate();
+    leads(&voter);
+    let limit = kill_irreplaceable_guard(&mut candidate);
+    voter.write("sick", "");
+    prlimit(Some(Pid::from_child(&candidate.0)), Resource::Nofile, limit).expect("it runs");
+    eventually("it is demoted", || voter.written("log").ends_with("\ndemoted\n"));
+}
+
+#[cfg(all(target_os = "linux", feature = "system-tests"))]
+#[test]
+fn a_stop_fails_if_no_guard_can_start_to_demote_the_service() {
+    let voter = Voter::start();
+    let mut candidate = voter.candidate_with(&["--command-timeout", "3s"]);
+    leads(&voter);
+    kill_irreplaceable_guard(&mut candidate);
+    assert!(signal("TERM", candidate.id()));
+    candidate.says("no watchdog can demote the service");
+    assert_eq!(candidate.wait(), Some(1));
 }
 
 #[test]

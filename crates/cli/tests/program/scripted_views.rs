@@ -1,10 +1,10 @@
-//! Answers that a real agent gives only for a moment, from a scripted agent.
+//! Answers that a real agent gives only for a moment or in an older release, from a scripted agent.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use headcount_tests::{Agent, eventually, headcount};
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::{Value, json};
 
 /// Starts an agent that has a document for each of these paths, and returns its address. It never
@@ -16,8 +16,14 @@ fn scripted_agent(documents: Value) -> String {
     thread::spawn(move || {
         let mut open = Vec::new();
         for stream in listener.incoming().flatten() {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let mut request = BufReader::new(&stream);
+            let lines = request.by_ref().lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let length =
+                head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            // Closing a socket with unread data would reset the connection.
+            let _ = request.read_exact(&mut vec![0; length.unwrap_or(0)]);
+
             let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
             let (status, body) = match documents.get(path) {
                 Some(Value::Null) => {
@@ -86,4 +92,29 @@ fn wait_fails_if_the_agent_does_not_tell_whether_it_has_caught_up() {
             ended.code == Some(code) && ended.stderr.contains(error)
         });
     }
+}
+
+#[test]
+fn forget_evicts_at_an_agent_of_an_older_release_if_a_ban_is_free() {
+    let mut view = view_of_a_pair();
+    view["members"][1]["status"] = json!("failed");
+    let ban = json!({"name": "c", "until_ms": 1, "reason": ""});
+    let evicted = json!({"name": "b", "for": "1m"});
+    let forget = |documents| {
+        let ended = headcount(&["forget", "b", "--yes", "--agent", &scripted_agent(documents)]);
+        (ended.code, ended.stdout + &ended.stderr)
+    };
+
+    let (code, text) = forget(json!({"/v1/view": view, "/v1/bans": [], "/v1/evict": evicted}));
+    assert_eq!((code, text.trim()), (Some(0), "b is forgotten"));
+    let (code, text) = forget(json!({"/v1/view": view, "/v1/bans": []}));
+    assert_ne!(code, Some(0), "the eviction is not requested: {text}");
+    let (code, text) = forget(json!({"/v1/view": view, "/v1/bans": vec![ban; 64]}));
+    assert!(code == Some(2) && text.contains("all 64 bans are in use"), "{text}");
+}
+
+#[test]
+fn a_pause_at_an_agent_of_an_older_release_asks_for_an_upgrade() {
+    let agent = scripted_agent(json!({}));
+    assert_refused(&["pause", "db", "--agent", &agent], &["its release knows no", "upgrade it"]);
 }

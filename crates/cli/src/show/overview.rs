@@ -72,7 +72,7 @@ fn all_up(view: &View) -> String {
     }
 }
 
-/// Who is down, suspect and unreachable.
+/// Describes the members that are down, suspect or unreachable.
 fn not_up(view: &View, down_word: &str) -> String {
     let Counts { unreachable, suspect, down, .. } = Counts::of(view);
     let parts = [

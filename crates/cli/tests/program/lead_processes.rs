@@ -261,7 +261,8 @@ fn a_second_program_at_the_port_is_refused_beside_one_at_the_socket_even_without
 #[cfg(target_os = "linux")]
 #[test]
 fn the_stalled_guard_of_a_killed_program_is_killed_and_its_service_demoted() {
-    for options in [&[][..], &["--cleanup"]] {
+    // A cleanup never follows, so its follow timeout does not matter.
+    for options in [&[][..], &["--cleanup", "--on-follow", "true", "--follow-timeout", "0s"]] {
         let voter = Voter::start();
         let mut candidate = voter.candidate();
         leads(&voter);

@@ -49,7 +49,9 @@ fn view_of_a_pair() -> Value {
     let mut view = Value::Null;
     eventually("a is in contact with b", || {
         view = a.view();
-        view["live"] == 2 && view["joined"] == true && view["doubt"].is_null()
+        let peer = &view["members"][1];
+        let is_up = peer["status"] == "alive" && peer["unreachable"] != true;
+        is_up && view["joined"] == true && view["doubt"].is_null()
     });
     view["problems"] = json!([]);
     view
@@ -81,16 +83,13 @@ fn wait_fails_if_the_agent_does_not_tell_whether_it_has_caught_up() {
     let view = view_of_a_pair();
     let slow = json!({"/v1/view": view, "/v1/caught-up": null});
     let old = json!({"/v1/view": view});
-    for (documents, code, error) in [
-        (slow, 1, "a has not finished comparing itself with its peers"),
-        (old, 2, "a runs release 0.1.2 or older"),
+    for (documents, timeout, code, error) in [
+        (slow, "5s", 1, "a has not finished comparing itself with its peers"),
+        (old, "1m", 2, "a runs release 0.1.2 or older"),
     ] {
         let agent = scripted_agent(documents);
-        eventually(error, || {
-            let ended = headcount(&["wait", "--caught-up", "--timeout", "0s", "--agent", &agent]);
-            assert_ne!(ended.code, Some(0), "{}", ended.stdout);
-            ended.code == Some(code) && ended.stderr.contains(error)
-        });
+        let ended = headcount(&["wait", "--caught-up", "--timeout", timeout, "--agent", &agent]);
+        assert!(ended.code == Some(code) && ended.stderr.contains(error), "{}", ended.stderr);
     }
 }
 

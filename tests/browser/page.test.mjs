@@ -1,4 +1,4 @@
-// The page of an agent in a real browser. `tests/tests/page.rs` starts the cluster and runs this:
+// The page of an agent in a real browser. `tests/tests/it/page.rs` starts the cluster and runs this:
 // five agents n1 to n5, of which n5 was killed. PAGE is the address of n1, and CHROMIUM the browser.
 
 import assert from "node:assert/strict";

@@ -65,8 +65,7 @@ pub fn program_command() -> Command {
     command
 }
 
-/// Clears the environment of a command. Only the variable stays that tells a program where to count
-/// the lines that it runs.
+/// Clears the environment of a command, except for `LLVM_PROFILE_FILE`, which coverage needs.
 pub fn clear_environment(command: &mut Command) -> &mut Command {
     const COVERAGE_FILE: &str = "LLVM_PROFILE_FILE";
     command.env_clear().envs(std::env::var_os(COVERAGE_FILE).map(|file| (COVERAGE_FILE, file)))

@@ -1,4 +1,4 @@
-//! How long the ten minutes of `tests/memory.rs` take: 50 nodes in memory, ten faults.
+//! How long the ten minutes of `tests/it/memory.rs` take: 50 nodes in memory, ten faults.
 //!
 //! ```text
 //! cargo bench -p headcount --bench memory

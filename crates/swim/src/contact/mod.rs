@@ -54,7 +54,7 @@ const UNACKED_PERIODS_TCP: u32 = 7;
 /// Longer than the silence of an isolation.
 const TIMEOUT_PERIODS_MIN: u32 = SILENCE_PERIODS + 1;
 
-/// A member is unreachable by then.
+/// A member that has sent no ack for this many contact timeouts is unreachable.
 const UNACKED_TIMEOUTS: u32 = 3;
 
 const CRASH_DETECTION_TIMES: u32 = 2;

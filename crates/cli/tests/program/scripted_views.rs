@@ -84,7 +84,8 @@ fn wait_fails_if_the_agent_does_not_tell_whether_it_has_caught_up() {
     let slow = json!({"/v1/view": view, "/v1/caught-up": null});
     let old = json!({"/v1/view": view});
     for (documents, timeout, code, error) in [
-        (slow, "5s", 1, "a has not finished comparing itself with its peers"),
+        // Well below the 5 s after which a request fails with an error of its own.
+        (slow, "3s", 1, "a has not finished comparing itself with its peers"),
         (old, "1m", 2, "a runs release 0.1.2 or older"),
     ] {
         let agent = scripted_agent(documents);

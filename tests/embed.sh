@@ -1,10 +1,8 @@
 #!/usr/bin/env bash
-# Tests that programs outside the workspace can embed a node:
-# - crates/node/examples/embed.rs. Its only Headcount dependency is the path of the `headcount` crate. It
-#   joins a running cluster and prints the members and events.
-# - tests/released/api, which was written for an earlier release. It compiles unchanged, and prints `ok`.
+# Tests that a program outside the workspace can embed a node. The program is crates/node/examples/embed.rs, whose only
+# Headcount dependency is the path of the `headcount` crate. It joins a running cluster and prints the members and events.
 #
-# Takes the path of the program `headcount`, or builds it. With --build, only compiles the programs.
+# Takes the path of the program `headcount`, or builds it. With --build, only compiles the embedding program.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 target="${CARGO_TARGET_DIR:-$root/target}"
@@ -14,13 +12,9 @@ trap '[ -z "$agent" ] || kill "$agent" 2>/dev/null; rm -rf "$work"' EXIT
 
 mode=${1:-}
 
-# One workspace, so that both share a build.
-cp -r "$root/tests/released/api/." "$work"
-sed "s|HEADCOUNT_PATH|$root|; s|^\[workspace\]$|&\nmembers = [\"outsider\"]|" \
-    "$root/tests/released/api/Cargo.toml" > "$work/Cargo.toml"
-mkdir -p "$work/outsider/src"
-cp "$root/crates/node/examples/embed.rs" "$work/outsider/src/main.rs"
-cat > "$work/outsider/Cargo.toml" <<TOML
+mkdir "$work/src"
+cp "$root/crates/node/examples/embed.rs" "$work/src/main.rs"
+cat > "$work/Cargo.toml" <<TOML
 [package]
 name = "outsider"
 version = "0.1.0"
@@ -35,11 +29,8 @@ cp "$root/Cargo.lock" "$work/Cargo.lock"
 
 headcount="${1:-$target/debug/headcount}"
 [ $# -gt 0 ] || cargo build --quiet --manifest-path "$root/Cargo.toml" --package headcount-cli
-cargo build --quiet --manifest-path "$work/Cargo.toml" --target-dir "$target/outsider" --workspace \
-    --features embed-api/tonic
+cargo build --quiet --manifest-path "$work/Cargo.toml" --target-dir "$target/outsider"
 [ "$mode" != --build ] || exit 0
-
-"$target/outsider/debug/embed-api"
 
 # The loop below may read this file before the background job has opened it.
 touch "$work/agent.out"

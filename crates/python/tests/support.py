@@ -16,8 +16,7 @@ import httpx
 
 EXAMPLES = Path(__file__).parent.parent / "examples"
 # `check` runs a copy of the tests outside the checkout.
-RELEASED = Path(os.environ.get("HEADCOUNT_RELEASED") or Path(__file__).parents[3] / "tests/released/python")
-REPOSITORY = RELEASED.resolve().parents[2]
+REPOSITORY = Path(os.environ.get("HEADCOUNT_REPOSITORY") or Path(__file__).parents[3]).resolve()
 GUIDE = REPOSITORY / "docs/python.md"
 
 # Below the ports that the kernel hands out.

@@ -10,7 +10,7 @@ import pytest
 
 import headcount
 from headcount.testing import BlockingCluster, Cluster
-from support import RELEASED, until, until_blocking
+from support import REPOSITORY, until, until_blocking
 
 
 @pytest.fixture
@@ -120,7 +120,8 @@ async def test_another_candidate_leads_after_a_resignation(start, voter):
 
 async def test_voters_publish_that_a_group_is_paused(tmp_path):
     # Only an agent can pause a group. These logs have one, and `headcount leaders` reads the key.
-    subprocess.run(["tar", "xf", RELEASED.parent / "files/0.1.1/arbiters.tar.gz", "-C", tmp_path], check=True)
+    logs = REPOSITORY / "tests/released/files/0.1.1/arbiters.tar.gz"
+    subprocess.run(["tar", "xf", logs, "-C", tmp_path], check=True)
     async with Cluster(1, voters=["r1", "r2", "r3"]) as cluster:
         for name in ["r1", "r2", "r3"]:
             cluster.add(name, arbiter=tmp_path / name / "arbiter")

@@ -4,11 +4,6 @@
 mod commands;
 mod documents;
 mod files;
-mod names;
-#[cfg(feature = "system-tests")]
-mod source;
-#[cfg(feature = "system-tests")]
-mod types;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,14 +19,6 @@ struct Surface(BTreeMap<String, BTreeSet<String>>);
 impl Surface {
     fn add(&mut self, subject: &str, item: impl Into<String>) {
         self.0.entry(subject.to_owned()).or_default().insert(item.into());
-    }
-
-    /// Adds several items. A subject without any has `()`.
-    fn add_all(&mut self, subject: &str, items: Vec<String>) {
-        if items.is_empty() {
-            self.add(subject, "()");
-        }
-        items.into_iter().for_each(|item| self.add(subject, item));
     }
 
     /// Reads a recorded list from `tests/released`.

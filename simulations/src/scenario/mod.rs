@@ -21,7 +21,7 @@ mod written;
 
 use std::time::Duration;
 
-use headcount_swim::{Config, Detector, Electorate, Exchange, GossipMode, Settings};
+use headcount_swim::{Config, Detector, Electorate, Exchange, GossipMode};
 use headcount_wire::ClusterId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -384,11 +384,6 @@ impl Scenario {
     /// Sets what is expected.
     pub fn expect(self, expect: Expect) -> Scenario {
         Scenario { expect, ..self }
-    }
-
-    /// The settings of all engines, in addition to [`EngineSettings::config`].
-    pub(crate) fn engine_settings(&self) -> Settings {
-        Settings::default().with_gossip(self.gossip)
     }
 
     pub(crate) fn started(&self) -> Duration {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use headcount_seal::{Key, KeyList, Keyring, Sealer};
 use headcount_state::{Instance, KeyIds, Life, MemberId, Name, Serving, Tags, Time};
 use headcount_store::Store;
-use headcount_swim::{Config, Engine, Identity, Settings, Will};
+use headcount_swim::{Config, Engine, Identity, Will};
 
 use crate::simulation::clock::ProcessClock;
 use crate::simulation::frozen_processes::Freeze;
@@ -147,7 +147,6 @@ impl Node {
         seed: u64,
         now: Time,
         with_will: bool,
-        settings: Settings,
     ) -> Result<(Engine, Instance), String> {
         self.starts += 1;
         let number = ((index as u64) << 32) | self.starts;
@@ -171,7 +170,7 @@ impl Node {
         };
 
         let seed = derive(seed, "engine", number);
-        let engine = Engine::with_settings(Arc::clone(&self.config), settings, own, seed, now);
+        let engine = Engine::new(Arc::clone(&self.config), own, seed, now);
         let mut engine = engine.map_err(|error| error.to_string())?;
         if with_will {
             engine.enable_wills(will);

@@ -48,7 +48,7 @@ fn draw<T: Copy>(random: &mut Random, values: [T; 2]) -> Option<T> {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use headcount_swim::{Config, Settings};
+    use headcount_swim::Config;
 
     const NO_KEY: &str =
         "a scenario file has no key for it, so a failing scenario could not be saved";
@@ -84,17 +84,13 @@ mod tests {
         let mut drawn = BTreeSet::new();
         let mut all = BTreeSet::new();
         for scenario in (0..300).map(|seed| crate::swarm::draw(seed).unwrap()) {
-            let config = scenario.engine.config();
+            let config = Config { gossip: scenario.gossip, ..scenario.engine.config() };
             // An interval that only follows the period is not drawn.
             let usual = Config {
                 period: Config::new(config.cluster).period,
                 ..Config::new(config.cluster).with_period(config.period)
             };
-            let usual = fields(usual).into_iter().chain(fields(Settings::default()));
-            let used = fields(config)
-                .into_iter()
-                .chain(fields(Settings::default().with_gossip(scenario.gossip)));
-            for ((name, usual), (_, used)) in usual.zip(used) {
+            for ((name, usual), (_, used)) in fields(usual).into_iter().zip(fields(config)) {
                 drawn.extend((usual != used).then(|| name.clone()));
                 all.insert(name);
             }

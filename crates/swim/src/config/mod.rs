@@ -1,7 +1,7 @@
 //! The configuration of an engine, with its defaults and ranges.
 
 pub(crate) mod electorate;
-pub(crate) mod settings;
+pub(crate) mod gossip;
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use headcount_state::Limits;
 use headcount_wire::{ClusterId, DEFAULT_BUDGET, MAX_BUDGET, MIN_BUDGET};
 
 use electorate::Electorate;
+use gossip::GossipMode;
 
 /// By default, a lost member no longer counts as missing after this time.
 pub(crate) const LOST_TTL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -118,8 +119,7 @@ impl Exchange {
 }
 
 /// The configuration of the membership protocol. The `cluster` field must be the same on all
-/// members of a cluster. The other settings should also be the same. [`Settings`](crate::Settings)
-/// has further settings.
+/// members of a cluster. The other settings should also be the same.
 ///
 /// Unless stated otherwise, the defaults are those of the Lifeguard paper's evaluation (section V).
 #[derive(Clone, Debug, PartialEq)]
@@ -183,6 +183,9 @@ pub struct Config {
     /// remaining peers are chosen at random. If gossip fails to deliver an update, anti-entropy
     /// delivers it.
     pub copies: u32,
+    /// What the node gossips: changed records, or its whole member table. Members with different
+    /// modes form one cluster. Default: [`GossipMode::Changes`].
+    pub gossip: GossipMode,
     /// The anti-entropy method with which two nodes synchronize their member tables. Default:
     /// [`Exchange::Auto`].
     pub exchange: Exchange,
@@ -258,6 +261,7 @@ impl Config {
             gossip_interval: Duration::ZERO,
             gossip_fanout: 3,
             copies: 4,
+            gossip: GossipMode::default(),
             exchange: Exchange::default(),
             exchange_interval: Duration::ZERO,
             reconnect_interval: Duration::ZERO,

@@ -12,7 +12,6 @@ use headcount_state::{
 use headcount_wire::{Body, ClusterId, Heartbeat, PROTOCOL, Target};
 
 use crate::config::Config;
-use crate::config::settings::Settings;
 use crate::lifecycle::MemberChange;
 use crate::member::{Member, Observed};
 use crate::shared::SharedState;
@@ -102,7 +101,7 @@ pub(crate) fn shared_state(members: usize) -> SharedState {
 pub(crate) fn shared_state_of(own: usize, known: impl IntoIterator<Item = usize>) -> SharedState {
     let config = Arc::new(Config::new(ClusterId::of("test")));
     let table = Table::new(attributes(own, 1), config.limits, START);
-    let mut shared = SharedState::new(config, Settings::default(), table, 1, START);
+    let mut shared = SharedState::new(config, table, 1, START);
     for place in known.into_iter().filter(|place| *place != own) {
         let attributes = Some(Arc::new(attributes(place, 1)));
         let update = Update { attributes, ..Update::claim(claim(place, Status::Alive)) };

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::{MemberId, OwnAttributes, Status, Tags, Time, Update};
-use headcount_swim::{Config, Engine, Event, GossipMode, Identity, Settings, Transmit, Will};
+use headcount_swim::{Config, Engine, Event, GossipMode, Identity, Transmit, Will};
 use headcount_wire::{Body, DatagramMessage, TablePart};
 
 use crate::net::{self, Net, config, id, name};
@@ -41,9 +41,9 @@ fn engine(node: usize, known: impl IntoIterator<Item = usize>) -> Engine {
 }
 
 fn with_tables(config: Config, own: Identity) -> Engine {
-    let (settings, seed) =
-        (Settings::default().with_gossip(GossipMode::Tables), own.life.instance.as_u64());
-    Engine::with_settings(config, settings, own, seed, Time::ZERO).expect("an engine")
+    let seed = own.life.instance.as_u64();
+    Engine::new(Config { gossip: GossipMode::Tables, ..config }, own, seed, Time::ZERO)
+        .expect("an engine")
 }
 
 /// A converged cluster in which the first `senders` nodes gossip tables.

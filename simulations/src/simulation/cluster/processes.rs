@@ -76,20 +76,14 @@ impl Simulation {
         };
 
         node.silent = false;
-        let settings = self.world.scenario.engine_settings();
-        let (mut engine, instance) = match node.boot(
-            index,
-            self.world.seed,
-            now,
-            self.world.scenario.wills.enabled,
-            settings,
-        ) {
-            Ok(booted) => booted,
-            Err(error) => {
-                self.fault_log.had_no_effect(text!(NodeId(index), " cannot start: {error}"));
-                return false;
-            }
-        };
+        let (mut engine, instance) =
+            match node.boot(index, self.world.seed, now, self.world.scenario.wills.enabled) {
+                Ok(booted) => booted,
+                Err(error) => {
+                    self.fault_log.had_no_effect(text!(NodeId(index), " cannot start: {error}"));
+                    return false;
+                }
+            };
 
         #[cfg(feature = "planted-bugs")]
         engine.set_rules(self.rules);

@@ -1,36 +1,4 @@
-//! The settings that [`Config`](super::Config) has no field for.
-
-/// The settings of an engine in addition to its [`Config`](crate::Config), for
-/// [`Engine::with_settings`](crate::Engine::with_settings).
-///
-/// Programs construct a `Config` field by field, so it cannot gain fields. This type is opaque, and
-/// later releases may add settings to it.
-///
-/// ```
-/// use headcount_swim::{GossipMode, Settings};
-///
-/// let settings = Settings::default().with_gossip(GossipMode::Tables);
-/// assert_eq!(settings.gossip(), GossipMode::Tables);
-/// ```
-#[derive(Clone, Debug, Default, PartialEq)]
-#[non_exhaustive]
-pub struct Settings {
-    gossip: GossipMode,
-}
-
-impl Settings {
-    /// Sets what the node gossips. Default: [`GossipMode::Changes`].
-    #[must_use]
-    pub fn with_gossip(mut self, mode: GossipMode) -> Settings {
-        self.gossip = mode;
-        self
-    }
-
-    /// What the node gossips.
-    pub fn gossip(&self) -> GossipMode {
-        self.gossip
-    }
-}
+//! The gossip modes.
 
 /// What a node gossips to its peers. Members with different modes form one cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

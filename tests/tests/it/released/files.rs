@@ -122,164 +122,63 @@ fn a_cluster_goes_on_from_the_files_of_the_release() {
     assert!(next_token(r1) > LAST_TOKEN);
 }
 
-#[test]
-fn a_pause_a_value_a_ban_and_a_failure_stored_by_0_1_1_are_read() {
-    let stored = Stored {
-        release: "0.1.1",
-        key_id: "ae",
-        last_token: 1_798_204_605_195,
-        ban_until_ms: 3_376_084_613_743,
-        is_drained: false,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn a_persistent_drain_and_the_other_files_stored_by_0_1_2_are_read() {
-    let stored = Stored {
-        release: "0.1.2",
-        key_id: "ed",
-        last_token: 1_798_277_464_271,
-        ban_until_ms: 3_376_157_475_621,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_parameters_and_the_other_files_stored_by_0_1_3_are_read() {
-    let stored = Stored {
-        release: "0.1.3",
-        key_id: "b4",
-        last_token: 1_798_358_959_097,
-        ban_until_ms: 3_376_238_970_184,
-        is_drained: true,
-        detection_time_s: 1.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_facts_and_the_other_files_stored_by_0_1_4_are_read() {
-    let stored = Stored {
-        release: "0.1.4",
-        key_id: "92",
-        last_token: 1_798_522_911_267,
-        ban_until_ms: 3_376_402_922_427,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_5_are_read() {
-    let stored = Stored {
-        release: "0.1.5",
-        key_id: "5d",
-        last_token: 1_798_571_785_050,
-        ban_until_ms: 3_376_451_796_185,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_6_are_read() {
-    let stored = Stored {
-        release: "0.1.6",
-        key_id: "24",
-        last_token: 1_798_693_024_883,
-        ban_until_ms: 3_376_573_035_942,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_7_are_read() {
-    let stored = Stored {
-        release: "0.1.7",
-        key_id: "78",
-        last_token: 1_798_744_873_709,
-        ban_until_ms: 3_376_624_885_199,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_8_are_read() {
-    let stored = Stored {
-        release: "0.1.8",
-        key_id: "d4",
-        last_token: 1_798_826_182_649,
-        ban_until_ms: 3_376_706_193_746,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_9_are_read() {
-    let stored = Stored {
-        release: "0.1.9",
-        key_id: "a4",
-        last_token: 1_798_884_290_471,
-        ban_until_ms: 3_376_764_302_662,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_10_are_read() {
-    let stored = Stored {
-        release: "0.1.10",
-        key_id: "0c",
-        last_token: 1_798_964_632_776,
-        ban_until_ms: 3_376_844_644_017,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
-#[test]
-fn the_files_stored_by_0_1_11_are_read() {
-    let stored = Stored {
-        release: "0.1.11",
-        key_id: "0f",
-        last_token: 1_799_037_879_857,
-        ban_until_ms: 3_376_917_890_967,
-        is_drained: true,
-        detection_time_s: 5.0,
-    };
-    assert_read(&stored);
-}
-
 /// What differs between the folders of releases in `files`.
 struct Stored {
     release: &'static str,
     key_id: &'static str,
     last_token: u64,
     ban_until_ms: u64,
-    is_drained: bool,
-    detection_time_s: f64,
 }
 
-fn assert_read(stored: &Stored) {
+macro_rules! stored {
+    ($($test:ident: $release:literal, $key_id:literal, $token:literal, $until_ms:literal;)*) => {$(
+        #[test]
+        fn $test() {
+            let stored = Stored {
+                release: $release,
+                key_id: $key_id,
+                last_token: $token,
+                ban_until_ms: $until_ms,
+            };
+            assert_read(&stored, concat!($release, "/state"));
+        }
+    )*};
+}
+
+stored! {
+    files_of_0_1_1_are_read: "0.1.1", "ae", 1_798_204_605_195, 3_376_084_613_743;
+    files_of_0_1_2_are_read: "0.1.2", "ed", 1_798_277_464_271, 3_376_157_475_621;
+    files_of_0_1_3_are_read: "0.1.3", "b4", 1_798_358_959_097, 3_376_238_970_184;
+    files_of_0_1_4_are_read: "0.1.4", "92", 1_798_522_911_267, 3_376_402_922_427;
+    files_of_0_1_5_are_read: "0.1.5", "5d", 1_798_571_785_050, 3_376_451_796_185;
+    files_of_0_1_6_are_read: "0.1.6", "24", 1_798_693_024_883, 3_376_573_035_942;
+    files_of_0_1_7_are_read: "0.1.7", "78", 1_798_744_873_709, 3_376_624_885_199;
+    files_of_0_1_8_are_read: "0.1.8", "d4", 1_798_826_182_649, 3_376_706_193_746;
+    files_of_0_1_9_are_read: "0.1.9", "a4", 1_798_884_290_471, 3_376_764_302_662;
+    files_of_0_1_10_are_read: "0.1.10", "0c", 1_798_964_632_776, 3_376_844_644_017;
+    files_of_0_1_11_are_read: "0.1.11", "0f", 1_799_037_879_857, 3_376_917_890_967;
+    files_of_0_1_12_are_read: "0.1.12", "57", 1_799_091_738_456, 3_376_971_749_539;
+}
+
+/// This file has its ban and its parameters in the `older_` fields of its facts.
+#[test]
+fn a_state_file_that_0_1_12_has_converted_from_0_1_3_is_read() {
+    let stored = Stored {
+        release: "0.1.3",
+        key_id: "b4",
+        last_token: 1_798_358_959_097,
+        ban_until_ms: 3_376_238_970_184,
+    };
+    assert_read(&stored, "0.1.12/state-from-0.1.3");
+}
+
+fn assert_read(stored: &Stored, state: &str) {
     let root = unpack(&format!("files/{}/arbiters.tar.gz", stored.release));
     let files = folder().join("files").join(stored.release);
-    let marker = stored.is_drained.then_some("state.drained");
-    for file in ["state", "history"].into_iter().chain(marker) {
+    let is_drained = stored.release != "0.1.1";
+    let detection_time_s = if stored.release == "0.1.3" { 1.0 } else { 5.0 };
+    fs::copy(folder().join("files").join(state), root.path().join("r1/state")).expect("copied");
+    for file in ["history"].into_iter().chain(is_drained.then_some("state.drained")) {
         fs::copy(files.join(file), root.path().join("r1").join(file)).expect("copied");
     }
     let start = |name: &str, seeds: &[&str]| {
@@ -294,9 +193,9 @@ fn assert_read(stored: &Stored) {
     let r1 = start("r1", &[]);
     let _others = ["r2", "r3"].map(|name| start(name, &[&r1.gossip]));
 
-    let serving = if stored.is_drained { "draining" } else { "serving" };
+    let serving = if is_drained { "draining" } else { "serving" };
     assert_eq!(r1.get("/v1/members/r1")["serving"], serving);
-    assert_eq!(r1.get("/v1/parameters")["detection_time_s"], stored.detection_time_s);
+    assert_eq!(r1.get("/v1/parameters")["detection_time_s"], detection_time_s);
     assert!(next_token(&r1) > stored.last_token);
     eventually("db is paused", || {
         let groups = r1.get("/v1/groups");

@@ -13,7 +13,7 @@ _, INSTALL_PACKAGE, _, CREATE_TICKET, START = blocks("docs/run.md", "On several 
 PURGE, REMOVE_TARBALL, DELETE_DATA = blocks("docs/run.md", "Removing an agent")
 
 CONFIG = "/etc/headcount/agent.toml"
-PREVIOUS_RELEASE = "c4d05c6"
+PREVIOUS_RELEASE = (ROOT / "tests/released/previous").read_text()[:7]
 
 
 class Cluster:

@@ -1,11 +1,11 @@
-//! Forty agents, every second of an earlier release, go through a partition and a zone outage.
+//! Forty agents, every second of the previous release, go through a partition and a zone outage.
 
 use std::path::Path;
 use std::process::Command;
 
 use headcount_tests::{Agent, Namespace, eventually, in_namespace, program, request};
 
-use super::upgrade::older;
+use super::upgrade::previous;
 
 const MEMBERS: usize = 40;
 
@@ -72,75 +72,16 @@ fn false_failures(network: &Namespace, programs: [&Path; 2]) -> usize {
     in_zone + failures(&agents) - expected
 }
 
-fn is_no_worse_than_0_1_2(test: &str, release: &str) {
-    let (Some(earlier), Some(baseline)) = (older(release), older("0.1.2")) else { return };
+#[test]
+fn a_mixed_cluster_is_as_accurate_as_the_previous_release() {
+    let Some(previous) = previous() else { return };
     // A build needs the network, which the namespace lacks.
     let present = program();
-    in_namespace(test, |network| {
-        let found = false_failures(network, [&earlier, present]);
+    in_namespace("a_mixed_cluster_is_as_accurate_as_the_previous_release", |network| {
+        let found = false_failures(network, [&previous, present]);
         if found > 0 {
-            let allowed = false_failures(network, [&earlier, &baseline]);
-            assert!(found <= allowed, "{found} false failures, and {allowed} with 0.1.2");
+            let allowed = false_failures(network, [&previous, &previous]);
+            assert!(found <= allowed, "{found} false failures, and {allowed} without the upgrade");
         }
     });
-}
-
-#[test]
-fn a_mix_with_0_1_0_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_0_is_accurate", "0.1.0");
-}
-
-#[test]
-fn a_mix_with_0_1_1_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_1_is_accurate", "0.1.1");
-}
-
-#[test]
-fn a_mix_with_0_1_2_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_2_is_accurate", "0.1.2");
-}
-
-#[test]
-fn a_mix_with_0_1_3_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_3_is_accurate", "0.1.3");
-}
-
-#[test]
-fn a_mix_with_0_1_4_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_4_is_accurate", "0.1.4");
-}
-
-#[test]
-fn a_mix_with_0_1_5_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_5_is_accurate", "0.1.5");
-}
-
-#[test]
-fn a_mix_with_0_1_6_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_6_is_accurate", "0.1.6");
-}
-
-#[test]
-fn a_mix_with_0_1_7_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_7_is_accurate", "0.1.7");
-}
-
-#[test]
-fn a_mix_with_0_1_8_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_8_is_accurate", "0.1.8");
-}
-
-#[test]
-fn a_mix_with_0_1_9_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_9_is_accurate", "0.1.9");
-}
-
-#[test]
-fn a_mix_with_0_1_10_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_10_is_accurate", "0.1.10");
-}
-
-#[test]
-fn a_mix_with_0_1_11_is_accurate() {
-    is_no_worse_than_0_1_2("a_mix_with_0_1_11_is_accurate", "0.1.11");
 }

@@ -10,7 +10,7 @@ use headcount_tests::{Agent, eventually, in_namespace, program};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::upgrade::{older, run};
+use super::upgrade::{previous, run};
 
 const AGENTS: usize = 24;
 
@@ -137,12 +137,12 @@ fn has_facts(agent: &Agent) -> bool {
         && agent.get("/v1/bans")[0]["name"] == "stranger"
 }
 
-fn upgrade_and_roll_back(test: &str, release: &str, order: SeedOrder, has_state_files: bool) {
-    let Some(older) = older(release) else { return };
+fn upgrade_and_roll_back(test: &str, order: SeedOrder, has_state_files: bool) {
+    let Some(previous) = previous() else { return };
     // A build needs the network, which the namespace lacks.
     let present = program();
     in_namespace(test, |_| {
-        let mut cluster = Cluster::start(&older, has_state_files);
+        let mut cluster = Cluster::start(&previous, has_state_files);
         for batch in order.batches() {
             cluster.restart(&batch, present);
             if let [index] = batch[..] {
@@ -155,51 +155,23 @@ fn upgrade_and_roll_back(test: &str, release: &str, order: SeedOrder, has_state_
         }
         cluster.wait_for_all_facts();
         for index in order.batches().concat() {
-            cluster.restart(&[index], &older);
+            cluster.restart(&[index], &previous);
         }
         cluster.wait_for_all_facts();
     });
 }
 
 macro_rules! upgrades {
-    ($($test:ident: $release:literal, $order:ident, $has_state_files:literal;)*) => {$(
+    ($($test:ident: $order:ident, $has_state_files:literal;)*) => {$(
         #[test]
         fn $test() {
-            upgrade_and_roll_back(stringify!($test), $release, SeedOrder::$order, $has_state_files);
+            upgrade_and_roll_back(stringify!($test), SeedOrder::$order, $has_state_files);
         }
     )*};
 }
 
 upgrades! {
-    from_0_1_3_with_the_seeds_last_and_no_state_files: "0.1.3", Last, false;
-    from_0_1_3_with_the_seeds_last_and_state_files: "0.1.3", Last, true;
-    from_0_1_3_with_the_seeds_first_and_no_state_files: "0.1.3", First, false;
-    from_0_1_3_with_the_seeds_first_and_state_files: "0.1.3", First, true;
-    from_0_1_3_with_the_seeds_together: "0.1.3", Together, false;
-    from_0_1_4_with_the_seeds_last_and_no_state_files: "0.1.4", Last, false;
-    from_0_1_4_with_the_seeds_last_and_state_files: "0.1.4", Last, true;
-    from_0_1_4_with_the_seeds_first_and_no_state_files: "0.1.4", First, false;
-    from_0_1_4_with_the_seeds_first_and_state_files: "0.1.4", First, true;
-    from_0_1_4_with_the_seeds_together: "0.1.4", Together, false;
-    from_0_1_5_with_the_seeds_last_and_no_state_files: "0.1.5", Last, false;
-    from_0_1_5_with_the_seeds_first_and_state_files: "0.1.5", First, true;
-    from_0_1_5_with_the_seeds_together: "0.1.5", Together, false;
-    from_0_1_6_with_the_seeds_last_and_no_state_files: "0.1.6", Last, false;
-    from_0_1_6_with_the_seeds_first_and_state_files: "0.1.6", First, true;
-    from_0_1_6_with_the_seeds_together: "0.1.6", Together, false;
-    from_0_1_7_with_the_seeds_last_and_no_state_files: "0.1.7", Last, false;
-    from_0_1_7_with_the_seeds_first_and_state_files: "0.1.7", First, true;
-    from_0_1_7_with_the_seeds_together: "0.1.7", Together, false;
-    from_0_1_8_with_the_seeds_last_and_no_state_files: "0.1.8", Last, false;
-    from_0_1_8_with_the_seeds_first_and_state_files: "0.1.8", First, true;
-    from_0_1_8_with_the_seeds_together: "0.1.8", Together, false;
-    from_0_1_9_with_the_seeds_last_and_no_state_files: "0.1.9", Last, false;
-    from_0_1_9_with_the_seeds_first_and_state_files: "0.1.9", First, true;
-    from_0_1_9_with_the_seeds_together: "0.1.9", Together, false;
-    from_0_1_10_with_the_seeds_last_and_no_state_files: "0.1.10", Last, false;
-    from_0_1_10_with_the_seeds_first_and_state_files: "0.1.10", First, true;
-    from_0_1_10_with_the_seeds_together: "0.1.10", Together, false;
-    from_0_1_11_with_the_seeds_last_and_no_state_files: "0.1.11", Last, false;
-    from_0_1_11_with_the_seeds_first_and_state_files: "0.1.11", First, true;
-    from_0_1_11_with_the_seeds_together: "0.1.11", Together, false;
+    with_the_seeds_last_and_no_state_files: Last, false;
+    with_the_seeds_first_and_state_files: First, true;
+    with_the_seeds_together: Together, false;
 }

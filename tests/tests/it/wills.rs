@@ -85,18 +85,6 @@ fn a_death_is_proven_for_the_first_process_of_a_container() {
     });
 }
 
-#[cfg(feature = "release-tests")]
-#[test]
-fn an_older_member_learns_of_a_proven_crash_and_its_own_crash_is_still_detected() {
-    let Some(older) = crate::upgrade::older("0.1.0") else { return };
-    let agents = cluster::<2>(&[]);
-    let old = join(Command::new(older), "old", &agents[0]);
-    kill_with_proof(&agents, Agent::start_with("victim", &[&agents[0].gossip], &[]));
-    eventually("the older member knows", || logged(&old, "victim") == ["failed"]);
-    old.kill();
-    await_failure(&agents, "old");
-}
-
 #[test]
 fn a_proxy_that_restarts_fails_nobody() {
     in_namespace("a_proxy_that_restarts_fails_nobody", |namespace| {

@@ -1,4 +1,4 @@
-//! Events and queries in network namespaces: partitions, released members and the default port.
+//! Events and queries in network namespaces: partitions and the default port.
 
 use std::process::Command;
 
@@ -36,29 +36,6 @@ fn a_partition_is_reported_and_its_messages_arrive_or_are_counted() {
         site.wait_for("s.out", "rust: last\n");
         site.wait_for("s.log", "missed 1 messages of rust");
         assert_eq!(site.read("s.out").matches("burst").count(), 63);
-    });
-}
-
-#[cfg(feature = "release-tests")]
-#[test]
-fn a_member_of_0_1_3_relays_events() {
-    program(); // A build may need the network.
-    let Some(released) = crate::upgrade::older("0.1.3") else { return };
-    in_namespace("a_member_of_0_1_3_relays_events", |net| {
-        let site = Site::new();
-        let mut relay = Command::new(released);
-        relay.args("agent --name relay --bind 127.0.0.2:7946 --socket relay.sock".split(' '));
-        relay.args(["--cluster", &cluster_name(), "--key-file", "keys"]).current_dir(site.path(""));
-        let relay = Agent::spawn("relay", relay);
-        let a = site.agent("a", &[&relay], &["--bind", "127.0.0.3:7946"]);
-        let _b = site.agent("b", &[&relay, &a], &["--bind", "127.0.0.4:7946"]);
-        let _subscriber = site.listen("s", "b", "subscribe t", "");
-        site.run("a", "call q").assert(1, "no such handler: a, b, relay");
-        site.run("relay", "publish t x").assert(2, "older release");
-
-        net.partition(&["127.0.0.3"], &["127.0.0.4"]);
-        site.run("a", "publish t relayed").assert(0, "a peer has the message");
-        site.wait_for("s.out", "a: relayed\n");
     });
 }
 

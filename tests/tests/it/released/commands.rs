@@ -59,25 +59,12 @@ fn describe(command: &[&str], surface: &mut Surface) {
     }
 }
 
-/// Whether the program accepts a flag that its help omits, such as the old name of a renamed flag.
-fn is_hidden(subject: &str, item: &str) -> bool {
-    if !item.starts_with('-') {
-        return false;
-    }
-    let takes_any = item.ends_with('=');
-    let flag = if takes_any { format!("{item}1") } else { item.to_owned() };
-    let args: Vec<&str> = subject.split(' ').skip(1).chain([flag.as_str(), "--help"]).collect();
-    let problem = String::from_utf8(headcount(&args).stderr).expect("text");
-    !problem.contains("unexpected") && (takes_any || !problem.contains("invalid value"))
-}
-
 #[test]
 fn every_command_and_flag_is_still_there() {
     let mut now = Surface::default();
     describe(&[], &mut now);
     let released = now.released("commands.txt");
-    let missing = released.without(&now).filter(|(subject, item)| !is_hidden(subject, item));
-    assert_none("scripts use these, and they are gone or renamed", missing);
+    assert_none("scripts use these, and they are gone or renamed", released.without(&now));
 }
 
 #[test]

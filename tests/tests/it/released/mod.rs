@@ -1,4 +1,4 @@
-//! Programs, scripts and files that were made with a release work with every later one.
+//! Scripts that were written for the previous release work, and the files of every release open.
 //! `tests/released/README.md` says what is recorded, and how to record the next release.
 
 mod commands;

@@ -1,36 +1,19 @@
-//! A running cluster of each release is upgraded and rolled back, one agent after the other.
-//!
-//! `tests/released/build` builds the binaries of the releases. The test in this file needs only the
-//! newest release.
-
-#[cfg(feature = "release-tests")]
-mod older_releases;
+//! A running cluster of the previous release is upgraded and rolled back, one agent after the
+//! other. `tests/released/build` builds the binary of that release.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use headcount_tests::{Agent, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// The number and the commit of each release.
-const RELEASES: [(&str, &str); 12] = [
-    ("0.1.0", "6174293"),
-    ("0.1.1", "3fb17be"),
-    ("0.1.2", "c4d05c6"),
-    ("0.1.3", "67a0fbf"),
-    ("0.1.4", "8f4c51e"),
-    ("0.1.5", "c7b2fd0"),
-    ("0.1.6", "34d0e46"),
-    ("0.1.7", "b9178e0"),
-    ("0.1.8", "866692e"),
-    ("0.1.9", "0fdeec4"),
-    ("0.1.10", "ff2b936"),
-    ("0.1.11", "3a73d3d"),
-];
-
 /// The first three are the voters. The last one leads a group.
 const NAMES: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+
+/// The gossip port of all agents.
+const PORT: u16 = 27_948;
 
 /// Longer than a test takes, so that the leader keeps its token.
 const LEASE_MS: u64 = 300_000;
@@ -38,18 +21,16 @@ const LEASE_MS: u64 = 300_000;
 struct Cluster {
     /// The key file, and a folder for each agent that its next program uses too.
     folder: TempDir,
-    /// The gossip port of all agents. Each test has its own.
-    port: u16,
     agents: Vec<Agent>,
     token: Value,
 }
 
 impl Cluster {
-    fn start(program: &Path, port: u16) -> Cluster {
+    fn start(program: &Path) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let key = Command::new(program).arg("keygen").output().expect("the program runs").stdout;
         std::fs::write(folder.path().join("keys"), key).expect("a key file");
-        let mut cluster = Cluster { folder, port, agents: Vec::new(), token: Value::Null };
+        let mut cluster = Cluster { folder, agents: Vec::new(), token: Value::Null };
         for name in NAMES {
             let agent = cluster.start_agent(name, program);
             cluster.agents.push(agent);
@@ -74,7 +55,7 @@ impl Cluster {
         let path = |file: &str| self.folder.path().join(file).display().to_string();
         // Loopback addresses of this process alone, because a member keeps its port.
         let [.., high, low] = std::process::id().to_be_bytes();
-        let address = format!("127.{high}.{low}.{}:{}", &name[1..], self.port);
+        let address = format!("127.{high}.{low}.{}:{PORT}", &name[1..]);
         let mut command = Command::new(program);
         command.args(["agent", "--name", name, "--bind", &address, "--http", "127.0.0.1:0"]);
         command.args(["--cluster", "upgrade", "--key-file", &path("keys")]);
@@ -175,71 +156,79 @@ fn no_false_failure(agent: &Agent) {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-/// The binary of a release: the path in `HEADCOUNT_OLDER` that contains its commit, or the one in
-/// the cache. Without either, reports that the test is skipped.
-pub(crate) fn older(release: &str) -> Option<PathBuf> {
-    let (_, commit) = RELEASES.into_iter().find(|it| it.0 == release).expect("a release");
-    let named = std::env::var("HEADCOUNT_OLDER").unwrap_or_default();
-    let mut paths = named.split(':').filter(|path| !path.is_empty());
-    for path in paths.clone() {
-        let is_known = RELEASES.iter().any(|(_, commit)| path.contains(commit));
-        assert!(is_known, "each path in HEADCOUNT_OLDER needs a commit of {RELEASES:?}: {path}");
-    }
+/// The binary of the previous release: the path in `HEADCOUNT_PREVIOUS`, or the one in the cache.
+/// Without either, reports that the test is skipped.
+pub(crate) fn previous() -> Option<PathBuf> {
+    let commit = &include_str!("../../released/previous")[..7];
     let cached = || Some(std::env::home_dir()?.join(".cache/headcount").join(commit));
-    let path = paths.find(|path| path.contains(commit)).map(PathBuf::from);
+    let path = std::env::var_os("HEADCOUNT_PREVIOUS").map(PathBuf::from);
     let path = path.or_else(|| cached().filter(|path| path.exists()));
     if path.is_none() {
-        skip(format!("the binary of release {release} (run tests/released/build)"));
+        skip("the binary of the previous release (run tests/released/build)");
     }
     path
 }
 
-/// `mixed` runs when only the first voter is upgraded. Returns the cluster after the rollback.
-fn upgrade_and_roll_back(older: &Path, port: u16, mixed: impl Fn(&Cluster)) -> Cluster {
+#[test]
+fn a_running_cluster_is_upgraded_and_rolled_back() {
+    let Some(previous) = previous() else { return };
     // A build may take long.
     let present = program();
-    let version = Command::new(older).arg("-V").output().expect("the program runs").stdout;
-    // Releases up to 0.1.2 all print 0.1.0. They report neither their release nor whether they have
-    // caught up.
+    let version = Command::new(&previous).arg("-V").output().expect("the program runs").stdout;
     let version = String::from_utf8(version).expect("text");
-    let release = version.trim().strip_prefix("headcount ").filter(|it| *it != "0.1.0");
-    let mut cluster = Cluster::start(older, port);
+    let release = version.trim().strip_prefix("headcount ").expect("a version");
+
+    let mut cluster = Cluster::start(&previous);
     cluster.check();
-    for program in [present, older] {
+    for program in [present, &previous] {
         for index in 0..NAMES.len() {
             cluster.replace(index, program);
-            let agent = &cluster.agents[index];
-            let waited = run(agent, "wait --caught-up --timeout 4m");
-            assert_eq!(
-                waited.status.code(),
-                Some(if program == present || release.is_some() { 0 } else { 2 }),
-                "{waited:?}"
-            );
+            let waited = run(&cluster.agents[index], "wait --caught-up --timeout 4m");
+            assert!(waited.status.success(), "{waited:?}");
             cluster.check();
             if program == present && index == 0 {
-                eventually("doctor mentions both releases", || {
+                eventually("doctor mentions both releases, and finds no problem", || {
                     let doctor = run(&cluster.agents[0], "doctor");
                     let text = String::from_utf8_lossy(&doctor.stdout).replace("\n  ", " ");
-                    let release = release.unwrap_or("0.1.2 or older");
                     text.contains(&format!("different releases: {release} on n2"))
+                        && doctor.status.success()
                 });
-                mixed(&cluster);
+                eventually("the voters store a value", || cluster.value(&["v"]).status.success());
             }
         }
     }
     cluster.agents.iter().for_each(no_false_failure);
-    cluster
-}
-
-fn upgrade_and_roll_back_with_a_value(release: &str, port: u16) {
-    let Some(older) = older(release) else { return };
-    let cluster = upgrade_and_roll_back(&older, port, |cluster| {
-        eventually("the voters store a value", || cluster.value(&["v"]).status.success());
-    });
     eventually("the value has survived", || cluster.value(&[]).stdout == b"v\n");
 }
 
+/// Writes the state file of `a`, which bans a name and then stops together with its only peer.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn stop_together(state: &Path) {
+    let time = Duration::from_secs(15);
+    let mut cluster = headcount::testing::Cluster::new(1);
+    let a = cluster.add("a", |builder| builder.state_file(state)).await;
+    let b = cluster.add("b", |builder| builder).await;
+    // The generations of this cluster lie in 2030, and an agent takes a generation for the time.
+    let decade = Duration::from_secs(10 * 365 * 86_400);
+    a.evict("stranger", decade, "").await.expect("a ban");
+    tokio::time::sleep(time).await;
+    tokio::join!(a.leave(time), b.leave(time));
+    a.shutdown().await;
+}
+
+/// The previous release overwrites a state file that it cannot read.
 #[test]
-fn a_running_cluster_of_0_1_11_is_upgraded_and_rolled_back() {
-    upgrade_and_roll_back_with_a_value("0.1.11", 27_948);
+fn the_previous_release_reads_the_state_file() {
+    let Some(previous) = previous() else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let state = folder.path().join("state");
+    stop_together(&state);
+
+    let mut command = Command::new(&previous);
+    command.args(["agent", "--name", "a", "--cluster", "testing", "--state"]).arg(&state);
+    command.args(["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    let agent = Agent::spawn("a", command);
+    eventually("the ban is restored", || agent.get("/v1/bans")[0]["name"] == "stranger");
+    // The host of b refuses connections, so the agent reports b but has no doubt.
+    eventually("it misses b", || agent.get("/v1/view").to_string().contains("old_peers"));
 }

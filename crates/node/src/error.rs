@@ -7,8 +7,7 @@ use headcount_wire::CallFailure;
 use crate::text::redact;
 
 /// What it means that a member closes the connection in place of a reply.
-const CLOSED: &str = "it closed the connection; its handler took too long, it is stopping, or it runs an older version that gives no \
-     reasons";
+const CLOSED: &str = "it closed the connection; its handler took too long, or it is stopping";
 
 /// What to do about overload.
 const FEWER_CALLS: &str = "make fewer calls at once, or try again later";
@@ -146,8 +145,7 @@ pub enum CallError {
         failure: CallFailure,
     },
     /// The called member closed the connection without giving a reason: its handler took too long,
-    /// or it is stopping. The handler may have run. If the member runs an older Headcount release,
-    /// the cause may also be an unknown service, a handler panic, or overload.
+    /// or it is stopping. The handler may have run.
     #[error("{member} does not answer: {CLOSED}")]
     Closed {
         /// The name of the called member.

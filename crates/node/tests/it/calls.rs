@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use headcount::testing::{Memory, Network};
 use headcount::transport::Transport;
-use headcount::{CallError, CallFailure, Node, NodeError};
+use headcount::{CallError, CallFailure, Name, Node, NodeError};
 use headcount_store::{MapName, Message, SharedEntry, Update};
 use headcount_wire::{ClusterId, Request, RequestHeader, STAYS_OPEN_BIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -180,18 +180,19 @@ async fn a_handler_gets_the_callers_name_and_the_caller_gets_the_failure_reason(
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_caller_gets_its_answer_or_a_closed_connection() {
+async fn a_request_without_its_caller_or_its_callee_is_closed_and_does_not_run() {
     let mut members = Members::new();
     let node = members.add("a", 1).await;
     serve_greetings(&node);
-    let older = members.network.bind(([127, 2, 0, 9], 7_946).into());
-    for (body, expected) in [("", &b"\0\0\0\x01?"[..]), ("fail", b"")] {
-        let request = Request::Call { service: "greet".to_owned(), body: body.into() };
-        let mut stream = older.connect(node.address()).await.expect("it listens");
-        stream
-            .write_all(&request.encode(ClusterId::of("calls"), &RequestHeader::default()))
-            .await
-            .expect("sent");
+    let socket = members.network.bind(([127, 2, 0, 9], 7_946).into());
+    for (caller, callee, expected) in
+        [("b", "a", &b"\x40\0\0\x01b"[..]), ("", "a", b""), ("b", "", b"")]
+    {
+        let mut header = RequestHeader::default();
+        (header.caller, header.callee) = (Name::new(caller).ok(), Name::new(callee).ok());
+        let request = Request::Call { service: "greet".to_owned(), body: "".into() };
+        let mut stream = socket.connect(node.address()).await.expect("it listens");
+        stream.write_all(&request.encode(ClusterId::of("calls"), &header)).await.expect("sent");
         let mut reply = Vec::new();
         // The connection stays open after an answer, which has five bytes.
         let read = timeout(Duration::from_millis(10), stream.take(5).read_to_end(&mut reply)).await;
@@ -211,7 +212,7 @@ async fn only_members_can_hand_over_entries_of_shared_maps() {
         let entry = SharedEntry { map, key: "k".into(), written_ms: 1, value: Some("v".into()) };
         let message = Message { updates: vec![Update::Entry(entry)], ..Message::default() };
         let mut header = RequestHeader::default();
-        header.caller = headcount::Name::new(caller).ok();
+        (header.caller, header.callee) = (Name::new(caller).ok(), Name::new("a").ok());
         let request = Request::Store(message).encode(ClusterId::of("calls"), &header);
         let mut stream = socket.connect(node.address()).await.expect("it listens");
         stream.write_all(&request).await.expect("sent");
@@ -225,9 +226,9 @@ async fn a_member_that_closes_without_a_reason_has_an_error_of_its_own() {
     let mut members = Members::new();
     let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
     a.shutdown().await;
-    let older = members.network.bind(a.address());
+    let port = members.network.bind(a.address());
     let close = async {
-        let mut stream = older.accept().await?.0.await?;
+        let mut stream = port.accept().await?.0.await?;
         stream.read(&mut [0; 256]).await
     };
     let (answer, read) = tokio::join!(b.try_call("a", "greet", ""), close);
@@ -337,7 +338,7 @@ async fn only_a_repeatable_call_is_sent_again_after_a_kept_connection_fails() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_connections_to_an_older_member_are_reused_only_for_repeatable_calls() {
+async fn a_connection_is_not_reused_without_the_promise_that_it_stays_open() {
     let mut members = Members::new();
     let (a, b) = (members.add("a", 1).await, members.add("b", 2).await);
     let calls = answer_once_per_connection(&members, &a, 0).await;
@@ -347,7 +348,7 @@ async fn the_connections_to_an_older_member_are_reused_only_for_repeatable_calls
         b.call("a", "echo", "").await.expect("it answers");
     }
     b.call_repeatable("a", "echo", "").await.expect("it answers");
-    assert_eq!((calls.load(Ordering::Relaxed), members.opened()), (6, 5));
+    assert_eq!((calls.load(Ordering::Relaxed), members.opened()), (6, 6));
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 
 use headcount_state::Status;
 use headcount_store::{MapName, Message, SharedEntry, Update};
+use headcount_wire::RequestHeader;
 use tokio::io::DuplexStream;
 use tokio::time::sleep;
 

@@ -113,7 +113,7 @@ async fn a_call_on_a_20_second_old_connection_opens_one_replacement_which_closes
     for (pause_s, successors) in [(19, 0), (1, 1), (1, 1)] {
         sleep(SECOND * pause_s).await;
         let (Dial { to, attempt, .. }, answer) = request(true);
-        assert!(outgoing.kept.send(to, attempt, false));
+        assert!(outgoing.kept.send(to, attempt));
         answer.await.unwrap().unwrap();
         assert_eq!(dials.len(), successors);
     }

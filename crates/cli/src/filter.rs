@@ -89,12 +89,6 @@ impl Filter {
         !self.wants_serving() && (!self.has_status() || self.statuses.contains(&Status::Down))
     }
 
-    /// Whether it selects missing members that an older agent only names. Their tags and zones are
-    /// unknown.
-    pub(crate) fn wants_gone(&self) -> bool {
-        self.statuses.contains(&Status::Down) && !self.needs_attributes()
-    }
-
     fn needs_attributes(&self) -> bool {
         !self.tags.is_empty() || !self.zones.is_empty() || self.serving.is_some()
     }

@@ -22,8 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::builder::Builder;
 use crate::error::NodeError;
 use crate::lookup::lookup;
-use crate::problem::ProblemKind;
-use crate::problem::cluster::{SILENT_TOGETHER, cut_off};
+use crate::release::is_too_old;
 use crate::rpc::request::{Reply, read_reply};
 use crate::shared::remote_view::RemoteView;
 use crate::task::BoxedCall;
@@ -59,30 +58,29 @@ pub struct Inspector {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Inspection {
-    /// Without `health`, it has no problems, and its figures of agreement are 0.
+    /// Its members and its problems.
     pub view: View,
     /// The records of its member table, sorted by name.
     pub records: Vec<Member>,
-    /// `None` if the node runs a release that tells only its member table and its links.
-    pub health: Option<HealthView>,
-    /// Empty without `health`.
+    /// The health of its cluster.
+    pub health: HealthView,
+    /// The bans that it knows of.
     pub bans: Vec<Ban>,
-    /// The release that the node runs, such as `0.1.3`. `None`: 0.1.2 or older.
+    /// The release that the node runs, such as `0.2.0`.
     pub release: Option<String>,
-    /// The load and uptime of members, by name. Empty if the node runs 0.1.5 or older.
+    /// The load and uptime of members, by name.
     pub vitals: BTreeMap<String, VitalsView>,
-    /// The current time between two probes, in seconds. `None` if the node runs 0.1.7 or older.
-    pub period_s: Option<f64>,
-    /// Also `None` if the node runs 0.1.8 or older.
+    /// The current time between two probes, in seconds.
+    pub period_s: f64,
+    /// `None` if the node is not in doubt.
     pub doubt: Option<DoubtView>,
-    /// `None` if the node runs 0.1.8 or older.
-    pub quorum: Option<QuorumView>,
-    /// What will make a later operation fail, each with its remedy. Empty if the node runs 0.1.11
-    /// or older.
+    /// The voters that it hears.
+    pub quorum: QuorumView,
+    /// What will make a later operation fail, each with its remedy.
     pub notes: Vec<String>,
-    /// The voters with which the node is configured. `None` if it runs 0.1.11 or older.
+    /// The voters with which the node is configured.
     pub voters: Option<VotersView>,
-    /// `None` without [`Inspector::with_history`], or if the node runs 0.1.7 or older.
+    /// `None` without [`Inspector::with_history`].
     pub history: Option<HistoryDocument>,
 }
 
@@ -121,6 +119,10 @@ pub enum InspectError {
     /// The node accepts none of the inspector's keys.
     #[error("{0}")]
     Keys(String),
+    /// The reply lacks details, because the node's release is too old. Has that release, if the
+    /// reply tells it.
+    #[error("it runs {}; upgrade it", .0.as_ref().map_or("an old release".to_owned(), |it| format!("release {it}")))]
+    OldRelease(Option<String>),
     /// The reply cannot be decoded.
     #[error("its answer is invalid: {0}")]
     Invalid(String),
@@ -344,45 +346,10 @@ impl Inspector {
     fn decode(&self, reply: &[u8]) -> Result<Inspection, InspectError> {
         let ViewMessage { reply, details, .. } = ViewMessage::decode(reply).map_err(invalid)?;
         let table = RemoteView::new(reply, details.as_deref(), NOW);
-        let RemoteDocument { node, joined, view_id, mut members, contacts } =
-            RemoteDocument::at(&table, NOW);
+        let mut members = RemoteDocument::at(&table, NOW).members;
         let RemoteView { members: records, release, .. } = table;
 
-        let Some(details) = details else {
-            let view = View {
-                node,
-                cluster: self.cluster.clone(),
-                joined,
-                view_id,
-                agree: 0,
-                of: 0,
-                window_s: 0.0,
-                live: records.iter().filter(|member| member.is_live()).count(),
-                failed_lately: members.iter().filter(|member| member.status == "failed").count(),
-                differing_at_most: None,
-                census: None,
-                members,
-                contacts,
-                problems: Vec::new(),
-            };
-            let bans = Vec::new();
-            let vitals = BTreeMap::new();
-            return Ok(Inspection {
-                view,
-                records,
-                health: None,
-                bans,
-                release,
-                vitals,
-                period_s: None,
-                doubt: None,
-                quorum: None,
-                notes: Vec::new(),
-                voters: None,
-                history: None,
-            });
-        };
-
+        let details = details.ok_or(InspectError::OldRelease(None))?;
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
         let Details {
@@ -397,7 +364,10 @@ impl Inspector {
             voters,
             history,
             ..
-        } = serde_json::from_value(details).map_err(invalid)?;
+        } = serde_json::from_value(details).map_err(|error| match release.as_deref() {
+            Some(release) if !is_too_old(release) => invalid(error),
+            _ => InspectError::OldRelease(release.clone()),
+        })?;
 
         for mut observed in std::mem::take(&mut view.members) {
             if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
@@ -407,7 +377,6 @@ impl Inspector {
             }
         }
         view.members = members;
-        add_partition(&mut view, &health);
         let problems = view.problems.clone();
         let contacts = view.contacts.clone();
 
@@ -418,7 +387,7 @@ impl Inspector {
         Ok(Inspection {
             view,
             records,
-            health: Some(HealthView { problems, contacts, ..health }),
+            health: HealthView { problems, contacts, ..health },
             bans,
             release,
             vitals,
@@ -430,34 +399,6 @@ impl Inspector {
             history,
         })
     }
-}
-
-/// Adds the problem `cut_off` to the view of a node that runs 0.1.7 or older, and reports a likely
-/// partition only as the cause in its health. Also replaces that node's advice to forget the silent
-/// members.
-pub fn add_partition(view: &mut View, health: &HealthView) {
-    let is_listed = view.problems.iter().any(|problem| problem.is(ProblemKind::CutOff));
-    if is_listed || !view.joined || health.cause.as_deref() != Some("cut_off") {
-        return;
-    }
-    let member = |name: &str| view.members.iter().find(|member| member.name == name);
-    let Some(own) = member(&view.node) else { return };
-    for problem in &mut view.problems {
-        let accusation =
-            problem.about.as_deref().and_then(|name| member(name)?.accusation.as_ref());
-        let has_crashed = accusation.is_some_and(|it| it.reason.as_deref() == Some("refused"));
-        let is_down =
-            matches!(problem.known_kind(), Some(ProblemKind::Failed | ProblemKind::Missing));
-        if is_down && !has_crashed && problem.replaced_by.is_empty() {
-            // The first two releases send the remedy as part of the message.
-            problem.message.truncate(problem.message.find("; ").unwrap_or(usize::MAX));
-            *problem = problem.clone().with_remedy(SILENT_TOGETHER);
-        }
-    }
-    view.problems.insert(
-        0,
-        cut_off("at least half of the missing members fell silent together", own.address),
-    );
 }
 
 fn empty_ping() -> FrameMessage {
@@ -501,25 +442,6 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn an_older_node_gets_the_problem_of_a_partition_and_loses_its_advice_to_forget() {
-        let cluster = crate::testing::Cluster::start(5).await;
-        cluster.cut(["n0", "n1", "n2"], ["n3", "n4"]);
-        sleep(Duration::from_secs(20)).await;
-        let (current, health) = (View::of(cluster.node("n0")), HealthView::of(cluster.node("n0")));
-        let mut older = current.clone();
-        older.problems =
-            current.problems[1..].iter().map(|it| it.clone().with_remedy("forget it")).collect();
-        // The second call finds the problem listed, as in the view of a newer node.
-        for _ in 0..2 {
-            add_partition(&mut older, &health);
-            let advice = |view: &View| {
-                Vec::from_iter(view.problems.iter().map(|it| (it.kind.clone(), it.remedy.clone())))
-            };
-            assert_eq!(advice(&older), advice(&current));
-        }
-    }
-
     #[tokio::test]
     async fn only_an_inspector_that_asks_for_the_history_gets_it() {
         let settings = crate::Node::builder("c").name("a").bind("127.0.0.1:0");
@@ -532,20 +454,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_reply_of_a_release_without_details_gives_the_table_and_no_health() {
-        let settings = crate::Node::builder("c").name("a").bind("127.0.0.1:0").tag("role", "api");
+    async fn a_reply_that_lacks_details_is_refused_with_its_release() {
+        let settings = crate::Node::builder("c").name("a").bind("127.0.0.1:0");
         let node = settings.clone().start().await.unwrap();
         let inspector = Inspector::new(&settings).await.unwrap();
         let reply = inspector.ask(ClusterId::of("c"), &[node.address()]).await.unwrap();
-        let current = inspector.decode(&reply).unwrap().view;
-
-        let table = ViewMessage::decode(&reply).unwrap().reply;
-        let Inspection { view, health, .. } =
-            inspector.decode(&ViewMessage::new(table).encode()).unwrap();
-        assert_eq!((&*view.node, &*view.cluster, view.live, view.failed_lately), ("a", "c", 1, 0));
-        assert_eq!((view.joined, view.view_id), (current.joined, current.view_id));
-        assert_eq!(view.members[0].tags["role"], "api");
-        assert!(health.is_none());
+        for (release, expected) in [
+            (None, "it runs an old release; upgrade it"),
+            (Some("0.1.7"), "it runs release 0.1.7; upgrade it"),
+            (Some(crate::release::PREVIOUS), "its answer is invalid: missing field `view`"),
+        ] {
+            let mut message = ViewMessage::decode(&reply).unwrap();
+            message.details = release.map(|release| json!({ "release": release }).to_string());
+            assert_eq!(inspector.decode(&message.encode()).unwrap_err().to_string(), expected);
+        }
     }
 
     #[test]

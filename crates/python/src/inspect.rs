@@ -70,7 +70,7 @@ async fn ask_all(
     outside.ok_or_else(|| NoAnswerError::new_err(lines.join("\n")))
 }
 
-/// Asks one seed until it answers, refuses the keys, or the time is over.
+/// Asks one seed until it answers, refuses the keys, proves too old, or the time is over.
 async fn ask(
     inspector: &Inspector,
     seed: &str,
@@ -81,7 +81,9 @@ async fn ask(
     loop {
         let answer = inspector.inspect(seed, left).await;
         left = timeout.saturating_sub(start.elapsed() + RETRY_PAUSE);
-        if left < RETRY_PAUSE || matches!(answer, Ok(_) | Err(InspectError::Keys(_))) {
+        let is_final =
+            matches!(answer, Ok(_) | Err(InspectError::Keys(_) | InspectError::OldRelease(_)));
+        if left < RETRY_PAUSE || is_final {
             return answer;
         }
         sleep(RETRY_PAUSE).await;

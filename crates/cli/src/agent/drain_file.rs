@@ -1,8 +1,7 @@
 //! The file whose presence keeps a member drained across restarts.
 //!
 //! It lies beside the state file and is not a field of it. So it is on disk before the command
-//! returns, and it survives a damaged state file as well as an earlier release, which rewrites the
-//! state file without the fields it does not know.
+//! returns, and it survives a damaged state file.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

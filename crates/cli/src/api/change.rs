@@ -104,9 +104,7 @@ pub(crate) struct Unban {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Forget {
-    /// Names of the members. The answer omits live members. While members of release 0.1.3 or older
-    /// are live, each name is banned for a minute, and the answer also omits those beyond the limit
-    /// of bans.
+    /// Names of the members. The answer omits live members.
     pub(crate) names: Vec<String>,
 }
 

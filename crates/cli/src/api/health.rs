@@ -12,7 +12,7 @@ pub(crate) struct AgentHealth {
     /// What does not make the cluster unhealthy, and may hurt later: a sentence each.
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
-    /// The current time between two probes, in seconds. Older nodes send none.
+    /// The current time between two probes, in seconds.
     #[serde(default)]
     pub(crate) period_s: Option<f64>,
     /// What may be a mistake in the agent's configuration, and what will make a later operation

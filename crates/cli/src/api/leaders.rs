@@ -24,7 +24,7 @@ pub(crate) struct LeaderView {
     /// Since when, in Unix milliseconds.
     pub(crate) since_ms: u64,
     /// The other members that stand for the seat. If there are none, nobody takes over when the
-    /// leader fails. Agents of the first release do not tell them.
+    /// leader fails. Absent in events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) followers: Option<Vec<String>>,
 }

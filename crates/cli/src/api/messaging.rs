@@ -137,7 +137,7 @@ pub(crate) enum HandlerEvent {
 pub(crate) struct IncomingCall {
     /// The answer goes to `PUT /v1/answers/{id}`.
     pub(crate) id: String,
-    /// The caller. Null if it runs an older release.
+    /// The caller.
     pub(crate) member: Option<String>,
     /// A later answer may not reach the caller. In Unix milliseconds.
     pub(crate) deadline_ms: u64,

@@ -16,10 +16,9 @@ pub(crate) struct CaughtUp {
 /// The release that a member runs, and its voters.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ReleaseView {
-    /// Such as `0.1.3`. Null for 0.1.2 and older releases, which do not tell.
+    /// Such as `0.2.0`. Null if the member is too old to tell.
     pub(crate) release: Option<String>,
-    /// The member's configured voters: `names` and `expected_size`. Absent if it has neither, or
-    /// runs 0.1.11 or older.
+    /// The member's configured voters: `names` and `expected_size`. Absent if it has neither.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     pub(crate) voters: Option<VotersView>,

@@ -16,8 +16,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct VersionedView {
     #[serde(flatten)]
     pub(crate) view: RemoteDocument,
-    /// Older agents send none.
-    #[serde(default)]
     pub(crate) versions: Versions,
 }
 

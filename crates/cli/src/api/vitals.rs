@@ -15,13 +15,11 @@ use super::absent::AbsentPeers;
 pub(crate) struct ViewWithVitals {
     #[serde(flatten)]
     pub(crate) view: View,
-    /// Older nodes send none.
     #[serde(default)]
     pub(crate) vitals: Vitals,
-    /// Older nodes send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) doubt: Option<DoubtView>,
-    /// Only agents send them, from release 0.1.10.
+    /// Only agents send them.
     #[serde(default, skip_serializing_if = "AbsentPeers::is_empty")]
     pub(crate) absent_peers: AbsentPeers,
 }
@@ -47,7 +45,7 @@ impl ViewWithVitals {
 }
 
 impl Vitals {
-    /// The vitals of a member of `view`. Older nodes tell only the load, in their contacts.
+    /// The vitals of a member of `view`. A suspect member has only a load, in its contact.
     pub(crate) fn of(&self, name: &str, view: &View) -> VitalsView {
         let mut vitals = self.0.get(name).copied().unwrap_or_default();
         vitals.load = vitals.load.or_else(|| view.contacts.iter().find(|it| it.name == name)?.load);

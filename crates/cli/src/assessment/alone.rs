@@ -27,7 +27,7 @@ pub(crate) fn sign_of_being_alone<'a>(
     };
     match view.problems.iter().find(names_peers) {
         Some(problem) => Some(&problem.message),
-        // Releases up to 0.1.9 have no such problem.
+        // While a node's protocol task is stalled, its doubt begins before the problem.
         None if doubt.is_some_and(|doubt| doubt.silent_peers > 0) => {
             Some("it hears none of its peers")
         }

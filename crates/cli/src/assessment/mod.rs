@@ -2,7 +2,7 @@
 //! most serious finding, and whether the views of several nodes agree.
 //!
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
-//! rules read only what a node reports, so that a command can judge the view of an older agent.
+//! rules read only what a node reports, so that a command can judge the view of any node.
 
 mod alone;
 mod convergence;

@@ -3,12 +3,10 @@
 use headcount::view::View;
 use headcount::{Problem, ProblemKind};
 
-use crate::api::OLD_RELEASE;
-
 /// The problems about the whole cluster or the whole view, the most serious first.
 pub(crate) fn general_problems(view: &View) -> impl Iterator<Item = &Problem> {
-    let kinds = [ProblemKind::CutOff.as_str(), ProblemKind::NoneServing.as_str(), OLD_RELEASE];
-    let of_kind = |kind| view.problems.iter().filter(move |problem| problem.kind == kind);
+    let kinds = [ProblemKind::CutOff, ProblemKind::NoneServing];
+    let of_kind = |kind| view.problems.iter().filter(move |problem| problem.is(kind));
     kinds.into_iter().flat_map(of_kind)
 }
 
@@ -16,11 +14,6 @@ pub(crate) fn general_problems(view: &View) -> impl Iterator<Item = &Problem> {
 pub(crate) fn lossy_peers(view: &View) -> impl Iterator<Item = &str> {
     let lossy = view.problems.iter().filter(|problem| problem.is(ProblemKind::LossyLink));
     lossy.filter_map(|problem| problem.about.as_deref())
-}
-
-/// Whether the inspected node is so old that it tells only its member table.
-pub(super) fn is_old_release(view: &View) -> bool {
-    view.problems.iter().any(|problem| problem.kind == OLD_RELEASE)
 }
 
 /// Whether a problem is about the node that reports it, or about its seeds, and not about another

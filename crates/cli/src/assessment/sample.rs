@@ -5,7 +5,6 @@ use headcount::view::{MemberView, View};
 
 use super::convergence::{Convergence, Evidence};
 use super::distrust::partition;
-use super::problems::is_old_release;
 use super::status::parse_status;
 
 /// The [`Convergence`] of a sample of views, with its reason.
@@ -26,8 +25,6 @@ pub(crate) enum SampledConvergence {
     },
     /// Unknown, because this many members are suspect or unreachable.
     Silent(usize),
-    /// Unknown, because the node's release does not report it.
-    NotReported,
     /// Unknown, because no peer has been compared yet.
     NotCompared,
 }
@@ -40,7 +37,6 @@ impl SampledConvergence {
         }
 
         let silent = view.members.iter().filter(|member| is_silent(member)).count();
-        let compared = if is_old_release(view) { 0 } else { compared };
         let views = usize::from(compared > 0) + usize::from(agree < compared);
         match Convergence::of(Evidence { views, silent: silent > 0, ..Evidence::default() }) {
             Convergence::Converged if partition(view).is_some() => {
@@ -51,7 +47,6 @@ impl SampledConvergence {
                 SampledConvergence::Converging { compared, differed: compared - agree }
             }
             Convergence::Unknown if silent > 0 => SampledConvergence::Silent(silent),
-            Convergence::Unknown if is_old_release(view) => SampledConvergence::NotReported,
             Convergence::Unknown => SampledConvergence::NotCompared,
         }
     }

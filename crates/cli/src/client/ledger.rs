@@ -6,8 +6,7 @@ use hyper::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Agent, RequestError, escape};
-use crate::api::error::Code;
+use super::{Agent, escape};
 use crate::failure::Failure;
 
 impl Agent {
@@ -20,14 +19,6 @@ impl Agent {
         deadline: Duration,
     ) -> Result<T, Failure> {
         let path = format!("/ledgers/{}/{kind}", escape(group));
-        match self.send_for(Method::POST, &path, request, deadline).await {
-            Err(RequestError { code: Some(Code::UnknownPath), .. }) if !group.is_empty() => {
-                Err(Failure::input(
-                    "agent",
-                    "its release knows no values, pauses or positions; upgrade it",
-                ))
-            }
-            answer => Ok(answer?),
-        }
+        Ok(self.send_for(Method::POST, &path, request, deadline).await?)
     }
 }

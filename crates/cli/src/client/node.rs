@@ -12,26 +12,22 @@ use futures_util::future::BoxFuture;
 use headcount::inspector::{HistoryDocument, InspectError, Inspection, Inspector};
 use headcount::keys::Ticket;
 use headcount::text::{clean, shell_word};
-use headcount::view::{HealthView, MemberView, RemoteDocument, View};
-use headcount::{Builder, Node, Problem, ProblemKind};
+use headcount::view::{MemberView, RemoteDocument, View};
+use headcount::{Builder, Node};
 
 use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
-use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, OLD_RELEASE, TICKET_VARIABLE, UNKNOWN_LEVEL};
-use crate::assessment::{Counts, State};
+use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, TICKET_VARIABLE};
+use crate::assessment::State;
 use crate::client::DEADLINE;
 use crate::client::connect::resolve;
 use crate::client::survey::{Asker, DOWN_DEADLINE};
 use crate::failure::Failure;
 use crate::input;
-use crate::show::format::age;
 use crate::show::terminal::remark;
 
 /// How long another member may take to tell its view.
 const MEMBER_DEADLINE: Duration = Duration::from_secs(3);
-
-/// At most this many failed members become problems, as at a node.
-const FAILED_MAX: usize = 16;
 
 /// The node to inspect, and the name and keys of its cluster.
 ///
@@ -147,11 +143,10 @@ impl NodeClient {
         self.settled.get().unwrap_or(&self.initial)
     }
 
-    /// Asks the node what it knows. If it runs an older release, a problem in its view says what is
-    /// missing.
+    /// Asks the node what it knows.
     ///
     /// # Errors
-    /// The node does not answer, or accepts none of the keys.
+    /// The node does not answer, accepts none of the keys, or is too old.
     pub(super) async fn inspect(&self) -> Result<Inspection, Failure> {
         let resolved = resolve("node", &self.address).await?;
         let is_settled = self.settled.get().is_some();
@@ -162,12 +157,9 @@ impl NodeClient {
             }
             found => found,
         };
-        let mut found = found.map_err(|error| failure(&self.address, &error))?;
+        let found = found.map_err(|error| failure(&self.address, &error))?;
         // A command that keeps asking must notice if another cluster takes over the address.
         self.settled.get_or_init(|| self.initial.clone());
-        if found.health.is_none() {
-            found.view.problems = problems_of_table(&found.view);
-        }
         Ok(found)
     }
 
@@ -175,18 +167,13 @@ impl NodeClient {
     /// which finds the cluster's name. Says on the standard error if members are omitted.
     ///
     /// # Errors
-    /// The node does not answer, or runs an older release.
+    /// The node does not answer.
     pub(crate) async fn history(&self, member: Option<&str>) -> Result<HistoryDocument, Failure> {
         let resolved = resolve("node", &self.address).await?;
         let found = self.inspector().with_history(member).inspect_at(&resolved, DEADLINE).await;
-        let Inspection { view, history, .. } =
-            found.map_err(|error| failure(&self.address, &error))?;
-        let history = history.ok_or_else(|| {
-            Failure::Unmet(format!(
-                "{} runs release 0.1.7 or older, which does not send its history; upgrade it, or use --agent if it is an agent",
-                view.node
-            ))
-        })?;
+        let history = found
+            .and_then(|it| it.history.ok_or(InspectError::Invalid("it has no history".to_owned())))
+            .map_err(|error| failure(&self.address, &error))?;
         if history.omitted > 0 {
             remark(&format!(
                 "note: the node sends only the members with the latest events; `headcount report --member NAME{}` shows any of the other {}",
@@ -218,10 +205,19 @@ impl NodeClient {
         Ok(versioned(self.inspect_member(view, name).await?))
     }
 
-    /// The release that a member of `view` runs, and its voters. Fails as [`NodeClient::view_of`].
-    pub(super) async fn release_of(&self, view: &View, name: &str) -> Result<ReleaseView, Failure> {
-        let found = self.inspect_member(view, name).await?;
-        Ok(ReleaseView::new(found.release, found.voters))
+    /// The release that a live member of `view` runs, and its voters. `None` if it does not answer.
+    pub(super) async fn release_of(&self, view: &View, member: &MemberView) -> Option<ReleaseView> {
+        let found = match member.name == view.node {
+            true => Ok(self.inspect().await.ok()?),
+            false => self.inspector().inspect(&member.address.to_string(), MEMBER_DEADLINE).await,
+        };
+        match found {
+            Ok(found) if found.view.node == member.name => {
+                Some(ReleaseView::new(found.release, found.voters))
+            }
+            Err(InspectError::OldRelease(release)) => Some(ReleaseView::new(release, None)),
+            _ => None,
+        }
     }
 
     async fn inspect_member(&self, view: &View, name: &str) -> Result<Inspection, Failure> {
@@ -263,6 +259,7 @@ impl NodeClient {
         let problem = match self.inspector().inspect(&address, MEMBER_DEADLINE).await {
             Ok(found) if found.view.node == name => return Ok(found),
             Ok(found) => format!("another member, {}, is there", found.view.node),
+            Err(error @ InspectError::OldRelease(_)) => return Err(failure(&address, &error)),
             Err(error) => error.to_string(),
         };
         Err(Failure::NoAnswer(format!(
@@ -311,6 +308,7 @@ fn failure(address: &str, error: &InspectError) -> Failure {
         InspectError::Http => {
             return Failure::Input(format!("node {address}: {error}; for an agent, use --agent"));
         }
+        InspectError::OldRelease(_) => return Failure::Input(format!("node {address}: {error}")),
         InspectError::Closed(_) => "pass --cluster the name of its cluster, or check the address",
         InspectError::OtherCluster { .. } => "pass --cluster that name, or check the address",
         InspectError::Busy => "try again, or ask another node",
@@ -329,77 +327,10 @@ pub(crate) fn document(view: View) -> RemoteDocument {
     RemoteDocument { node, joined, view_id, members, contacts }
 }
 
-/// What is known to be wrong at a node that tells only its member table.
-fn problems_of_table(view: &View) -> Vec<Problem> {
-    let message = format!(
-        "{} runs an older release, which tells only its members and links: its problems, health, bans, member \
-         histories and agreement with its peers are unknown",
-        view.node
-    );
-    let old = Problem::custom(OLD_RELEASE, message)
-        .with_remedy("upgrade it, or use --agent if it is an agent");
-    let failed = |member: &MemberView| {
-        let mut problem =
-            Problem::of(ProblemKind::Failed, format!("failed {} ago", age(member.since_s)))
-                .with_remedy("restart it, or check its machine and its network");
-        problem.about = Some(member.name.clone());
-        problem
-    };
-    let down = view.members.iter().filter(|member| State::of(member) == State::Down);
-    [old].into_iter().chain(down.take(FAILED_MAX).map(failed)).collect()
-}
-
-/// The part of the health that a member table shows.
-pub(super) fn health_of_table(view: &View) -> HealthView {
-    let Counts { all, suspect, down, .. } = Counts::of(view);
-    HealthView {
-        node: view.node.clone(),
-        joined: view.joined,
-        level: UNKNOWN_LEVEL.to_owned(),
-        share: (all - down) as f64 / all.max(1) as f64,
-        present: all - down,
-        suspect,
-        missing: down,
-        cause: None,
-        agree: 0,
-        of: 0,
-        local_health: 0,
-        warning: 0,
-        degrading: Vec::new(),
-        problems: view.problems.clone(),
-        contacts: view.contacts.clone(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::show::summary::tests::{member, view};
-
-    #[test]
-    fn a_table_of_an_older_release_shows_its_failures_and_no_health_level() {
-        let statuses =
-            [("n1", "alive"), ("b", "suspect"), ("c", "failed"), ("d", "left"), ("e", "alive")];
-        let mut table = view(statuses.map(|(name, status)| member(name, status)).to_vec());
-        table.failed_lately = 1;
-        table.problems = problems_of_table(&table);
-
-        let [old, failed] = &table.problems[..] else { panic!("{:?}", table.problems) };
-        assert!(old.kind == OLD_RELEASE && old.message.starts_with("n1 runs an older release"));
-        assert!(failed.is(ProblemKind::Failed) && failed.remedy.is_some());
-        assert_eq!((failed.about.as_deref(), &*failed.message), (Some("c"), "failed 12 min ago"));
-
-        let health = health_of_table(&table);
-        assert_eq!((health.present, health.suspect, health.missing), (3, 1, 1));
-        assert_eq!((&*health.level, health.share), (UNKNOWN_LEVEL, 0.75));
-        assert_eq!(health.problems, table.problems);
-    }
-
-    #[test]
-    fn a_table_names_a_limited_number_of_failures() {
-        let failed = (0..100).map(|number| member(&format!("m{number}"), "failed"));
-        assert_eq!(problems_of_table(&view(failed.collect())).len(), 1 + FAILED_MAX);
-    }
 
     #[test]
     fn only_a_joined_member_of_the_same_cluster_proves_that_it_still_runs() {

@@ -1,21 +1,24 @@
 //! Where a command gets a view from: an agent, or any node.
 
 use futures_util::future::BoxFuture;
-use headcount::inspector::{DoubtView, add_partition};
+use headcount::inspector::DoubtView;
 use headcount::member::Ban;
 use headcount::view::{MemberView, RemoteDocument, View};
+use hyper::Method;
+use hyper::body::Bytes;
 
 use crate::api::absent::AbsentPeers;
 use crate::api::change::BanView;
+use crate::api::error::Code;
 use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
 use crate::api::vitals::{ViewWithVitals, Vitals};
 use crate::assessment::partition;
-use crate::client::node::{NodeArgs, NodeClient, health_of_table};
+use crate::client::node::{NodeArgs, NodeClient};
 use crate::client::suggestions::Flags;
 use crate::client::survey::Asker;
-use crate::client::{Agent, member_path};
+use crate::client::{Agent, DEADLINE, member_path};
 use crate::failure::Failure;
 
 /// The flags that choose the source.
@@ -64,8 +67,7 @@ impl Source {
     pub(crate) async fn view_with_vitals(&self) -> Result<ViewWithVitals, Failure> {
         match self {
             Source::Agent(agent) => {
-                let mut found: ViewWithVitals = agent.get("/v1/view").await?;
-                complete_problems(agent, &mut found.view).await;
+                let found: ViewWithVitals = agent.get("/v1/view").await?;
                 // Commands print the same with `--node`, which cannot tell the absent peers.
                 Ok(ViewWithVitals { absent_peers: AbsentPeers::default(), ..found })
             }
@@ -93,13 +95,12 @@ impl Source {
             }
             Source::Node(node) => {
                 let found = node.inspect().await?;
-                let cluster = found.health.unwrap_or_else(|| health_of_table(&found.view));
                 (
                     found.view,
                     AgentHealth {
-                        cluster,
+                        cluster: found.health,
                         warnings: Vec::new(),
-                        period_s: found.period_s,
+                        period_s: Some(found.period_s),
                         notes: found.notes,
                         remembered_peers: Vec::new(),
                     },
@@ -164,16 +165,21 @@ impl Source {
         }
     }
 
-    /// The release that a live member runs, and its voters.
-    pub(crate) async fn release_of(&self, view: &View, name: &str) -> Result<ReleaseView, Failure> {
+    /// The release that a live member runs, and its voters. `None` if the member does not answer.
+    /// Fails only if the agent is too old to ask.
+    pub(crate) async fn release_of(
+        &self,
+        view: &View,
+        member: &MemberView,
+    ) -> Result<Option<ReleaseView>, Failure> {
         let agent = match self {
             Source::Agent(agent) => agent,
-            Source::Node(node) => return node.release_of(view, name).await,
+            Source::Node(node) => return Ok(node.release_of(view, member).await),
         };
-        match agent.get_if_known(&format!("{}/release", member_path(name))).await? {
-            Some(answer) => Ok(answer),
-            None if name == view.node => Ok(ReleaseView::new(None, None)),
-            None => Err(Failure::Unmet("the agent runs a release that cannot ask".to_owned())),
+        let path = format!("{}/release", member_path(&member.name));
+        match agent.request(Method::GET, &path, Bytes::new(), DEADLINE).await {
+            Err(error) if error.code == Some(Code::UnknownPath) => Err(error.into()),
+            answer => Ok(answer.ok()),
         }
     }
 
@@ -232,17 +238,5 @@ fn with_partition(failure: Failure, view: &View, name: &str) -> Failure {
             "{text}. It may be behind a network partition: use --node instead, which asks it from this host"
         )),
         (failure, _) => failure,
-    }
-}
-
-/// Adds the problem that an older agent reports only in its health.
-pub(crate) async fn complete_problems(agent: &Agent, view: &mut View) {
-    let misses_members =
-        view.failed_lately > 1 || view.members.iter().any(|member| member.unreachable);
-    if misses_members
-        && partition(view).is_none()
-        && let Ok(health) = agent.get("/v1/health").await
-    {
-        add_partition(view, &health);
     }
 }

@@ -32,7 +32,7 @@ impl Flags<'_> {
         for problem in problems {
             match &problem.remedy {
                 Some(remedy) => *problem = problem.clone().with_remedy(self.add_to(remedy)),
-                // The first two releases send the remedy as part of the message.
+                // A problem without a remedy may have commands in its message.
                 None => {
                     problem.text = self.add_to(&problem.text);
                     problem.message = self.add_to(&problem.message);

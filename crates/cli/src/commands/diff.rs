@@ -49,7 +49,6 @@ struct Difference<'a> {
     /// What the first one sees. Null if it does not know the member.
     one: Option<&'a MemberView>,
     other: Option<&'a MemberView>,
-    /// Null also if the agent is too old to tell versions.
     one_version: Option<&'a MemberVersion>,
     other_version: Option<&'a MemberVersion>,
     /// Null if the versions do not tell.
@@ -158,13 +157,9 @@ fn order(found: &[Difference<'_>], one: &VersionedView, other: &VersionedView) -
     }
     let names: Vec<&str> = found.iter().map(|it| it.name).collect();
     let is_explained = found.iter().all(|it| it.newer.is_some());
-    let has_versions = found.iter().any(|it| it.one_version.or(it.other_version).is_some());
     Some(match Newer::of(one, other, &names).filter(|_| is_explained) {
         Some(newer) => newer.describe(&one.view.node, &other.view.node),
-        None if has_versions => "the order is unknown".to_owned(),
-        None => {
-            "the order is unknown: the agent is too old to tell versions; try --node".to_owned()
-        }
+        None => "the order is unknown".to_owned(),
     })
 }
 
@@ -312,7 +307,7 @@ mod tests {
         let failed = MemberView { since_s: 3.0, ..accused("n3", "failed") };
         let text = shown(vec![failed], vec![member("n3", "alive")]);
         let expected = "n1 and n2 differ in 1 member\n\
-                        the order is unknown: the agent is too old to tell versions; try --node\n  \
+                        the order is unknown\n  \
                         n3: down for 3 s at n1, up for 12 min at n2; n1 \
                         learned the latest 3 s ago, and the news is on its way";
         assert_eq!(text, expected);

@@ -184,7 +184,7 @@ async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
         match source {
             Source::Agent(agent) => (
                 agent.get("/v1/report?events=true").await?,
-                agent.get_if_known("/v1/failures").await?.unwrap_or_default(),
+                agent.get("/v1/failures").await?,
                 agent.get("/v1/leaders").await?,
             ),
             Source::Node(node) => {

@@ -45,8 +45,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
 
     let vitals = vitals.of(&name, &view);
     let member = view.members.iter().find(|member| member.name == name);
-    // Once the record of a missing member has expired, an older agent names it only in its
-    // problems.
+    // A problem may be about a seed, which is no member.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));
     let checks = match (member.filter(|member| State::of(member).is_live()), &source) {
         (Some(member), Source::Agent(agent)) => Some(Checks::ask(agent, member).await),
@@ -204,7 +203,7 @@ fn time_line(member: &MemberView) -> Vec<(f64, String)> {
 fn next(member: &MemberView, view: &View) -> Option<String> {
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&member.name));
     match (problem, State::of(member)) {
-        // The agents of the first two releases send the remedy only as part of the text.
+        // Not every problem has a remedy.
         (Some(problem), _) => Some(problem.remedy.as_ref().unwrap_or(&problem.text).clone()),
         (None, State::Suspect) => Some(SUSPECT_ADVICE.to_owned()),
         _ => None,

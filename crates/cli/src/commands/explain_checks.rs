@@ -50,12 +50,7 @@ impl Checks {
             Err(error) => error,
         };
         let has_none = matches!(error.code, Some(Code::Refused));
-        let checks_error = match error.code {
-            Some(Code::UnknownPath) => {
-                "this agent runs a release that cannot ask for them".to_owned()
-            }
-            _ => Failure::from(error).message().unwrap_or_default().to_owned(),
-        };
+        let checks_error = Failure::from(error).message().unwrap_or_default().to_owned();
         if has_none && member.serving == "serving" {
             return Checks::Absent { checks_error };
         }

@@ -6,7 +6,6 @@ use headcount::health::HealthLevel;
 use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 use headcount::{Problem, ProblemKind};
 
-use crate::api::UNKNOWN_LEVEL;
 use crate::assessment::{Assessment, Counts, State, is_alone_since_start, is_sure, replaced_count};
 use crate::client::source::SourceArgs;
 use crate::commands::releases::{self, Releases};
@@ -94,7 +93,7 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
         let terminal = Terminal::now();
         output::line(&problems(&view, &terminal))?;
 
-        let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await;
+        let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await?;
         let differences = [Releases::of(&answers).mixture(), voter_lists::difference(&answers)];
         for note in notes.into_iter().chain(differences.into_iter().flatten()) {
             output::line(&terminal.wrap(&format!("note: {note}"), 2))?;
@@ -153,7 +152,7 @@ pub(crate) fn text(
     let missing = unreplaced(health);
     let all_agree = health.agree == health.of;
     // The level follows with a delay, so that a member that comes and goes changes it once.
-    let recovers = level != "HEALTHY" && level != UNKNOWN_LEVEL && missing == 0;
+    let recovers = level != "HEALTHY" && missing == 0;
     let pending = pending_level(health);
     let title = match pending {
         Some(_) => "WAITING",
@@ -162,7 +161,7 @@ pub(crate) fn text(
     };
     let colour = match title {
         "HEALTHY" if Assessment::of(view).severity() == State::Up => Colour::Green,
-        "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" | UNKNOWN_LEVEL => Colour::Yellow,
+        "HEALTHY" | "DEGRADED" | "RECOVERING" | "WAITING" => Colour::Yellow,
         _ => Colour::Red,
     };
 

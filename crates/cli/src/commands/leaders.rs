@@ -60,8 +60,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
             output::note(distrust);
         }
     } else {
-        let groups: Option<Vec<GroupView>> = args.agent.get_if_known("/v1/groups").await?;
-        let groups = groups.unwrap_or_default();
+        let groups: Vec<GroupView> = args.agent.get("/v1/groups").await?;
         let warnings = distrust.into_iter().chain(warnings(&leaders, &groups, &view.problems));
         let flags = args.agent.flags();
         print(&leaders, &groups, warnings.map(|warning| Flags::Agent(&flags).add_to(&warning)))?;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use headcount::release;
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
@@ -11,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::api::restarts::ReleaseView;
 use crate::assessment::State;
 use crate::client::source::Source;
+use crate::failure::Failure;
 use crate::show::names::ranges;
 use crate::show::table;
 use crate::show::terminal::Terminal;
@@ -32,18 +34,21 @@ pub(super) struct Releases(BTreeMap<String, Option<String>>);
 pub(super) type Answers = BTreeMap<String, Option<ReleaseView>>;
 
 /// Asks those of the members that are live. The time limit covers all requests together.
+///
+/// # Errors
+/// The agent is too old to ask.
 pub(super) async fn ask<'a>(
     source: &Source,
     view: &View,
     members: impl Iterator<Item = &'a MemberView>,
     time: Duration,
-) -> Answers {
+) -> Result<Answers, Failure> {
     let deadline = Instant::now() + time;
     let asked = members.filter(|it| State::of(it).is_live()).map(|member| async move {
-        let answer = timeout_at(deadline, source.release_of(view, &member.name)).await;
-        (member.name.clone(), answer.ok().and_then(Result::ok))
+        let answer = timeout_at(deadline, source.release_of(view, member)).await;
+        Ok((member.name.clone(), answer.unwrap_or(Ok(None))?))
     });
-    stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).collect().await
+    stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).try_collect().await
 }
 
 impl Releases {
@@ -70,11 +75,8 @@ impl Releases {
             }
         }
 
-        // As text, 0.1.10 would come before 0.1.9.
         let mut members = Vec::from_iter(members);
-        members.sort_by_key(|(release, _)| {
-            Vec::from_iter(release.split(['.', ' ']).map(|number| number.parse::<u32>().ok()))
-        });
+        members.sort_by_key(|(release, _)| release::numbers(release));
 
         let part = |(release, names): &(&str, Vec<&str>)| {
             format!("{release} on {}", ranges(names.iter().copied(), NAMES_WIDTH))

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn older_members_and_members_without_voters_are_skipped() {
+    fn members_that_tell_no_voters_are_skipped() {
         assert_eq!(note([json!({ "names": ["a"] }), Value::Null, json!({ "names": [] })]), None);
     }
 

@@ -204,18 +204,14 @@ async fn check(
 }
 
 async fn check_caught_up(source: &Source, name: &str) -> Result<(), Failure> {
-    let answer = match source {
-        Source::Agent(agent) => agent.get_if_known("/v1/caught-up").await?,
-        Source::Node(_) => None,
+    // The flag conflicts with `--node`.
+    let Source::Agent(agent) = source else {
+        return Err(Failure::input("--caught-up", "needs an agent"));
     };
-    match answer {
-        Some(CaughtUp { caught_up: true, .. }) => Ok(()),
-        Some(CaughtUp { reason, .. }) => {
+    match agent.get("/v1/caught-up").await? {
+        CaughtUp { caught_up: true, .. } => Ok(()),
+        CaughtUp { reason, .. } => {
             Err(Failure::Unmet(format!("{name} has not caught up: {}", reason.unwrap_or_default())))
         }
-        None => Err(Failure::Input(format!(
-            "{name} runs release 0.1.2 or older, which cannot tell whether it has caught up; check that \
-             `headcount quorum` hears all voters, and that GET /v1/maps counts as many entries as at the other members"
-        ))),
     }
 }

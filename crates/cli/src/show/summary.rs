@@ -82,7 +82,6 @@ pub(crate) fn agreement(agree: usize, of: usize, view: &View) -> String {
         SampledConvergence::Silent(members) => {
             format!("{Unknown} ({} silent)", plural(members as u64, "member"))
         }
-        SampledConvergence::NotReported => Unknown.to_string(),
         SampledConvergence::NotCompared => format!("{Unknown} (no peer compared yet)"),
     }
 }

@@ -14,7 +14,6 @@ use crate::api::SESSION_TAG;
 use crate::api::absent::{Absence, AbsentPeers};
 use crate::assessment::State;
 
-/// Empty for agents up to release 0.1.9.
 #[derive(Default)]
 pub(super) struct EndedPeers(BTreeSet<String>);
 

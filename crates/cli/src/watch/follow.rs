@@ -200,9 +200,8 @@ async fn read_view(
 
     let ParametersView { detection_time_s, .. } = agent.get("/v1/parameters").await?;
     let detection_time = Duration::from_millis(u64::from((detection_time_s * 1e3) as u32));
-    // Agents of earlier releases report no proofs, so all their failures count as silence.
     let path = format!("/v1/proven-dead?{}", views.query());
-    let mut proven_dead: Vec<String> = agent.get_if_known(&path).await?.unwrap_or_default();
+    let mut proven_dead: Vec<String> = agent.get(&path).await?;
     proven_dead
         .extend(view.members.iter().filter(|it| ended.contains(it)).map(|it| it.name.clone()));
     Ok(Reading {

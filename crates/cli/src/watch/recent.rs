@@ -38,12 +38,10 @@ impl RecentViews {
         agent: &Agent,
         needed: &BTreeSet<String>,
     ) -> Result<ViewWithVitals, Failure> {
-        let found = match agent.get::<ViewWithVitals>(&format!("/v1/view?{}", self.query())).await {
-            Ok(found) if self.is_enough(&found.view, needed) => found,
-            // Agents up to release 0.1.3 refuse the query.
-            Ok(_) | Err(Failure::Input(_)) => agent.get("/v1/view").await?,
-            Err(failure) => return Err(failure),
-        };
+        let mut found: ViewWithVitals = agent.get(&format!("/v1/view?{}", self.query())).await?;
+        if !self.is_enough(&found.view, needed) {
+            found = agent.get("/v1/view").await?;
+        }
         self.follow(&found.view, needed);
         Ok(found)
     }

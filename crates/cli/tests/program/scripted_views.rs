@@ -82,39 +82,36 @@ fn view_takes_a_census_before_it_reports_a_difference_in_the_sample() {
 fn wait_fails_if_the_agent_does_not_tell_whether_it_has_caught_up() {
     let view = view_of_a_pair();
     let slow = json!({"/v1/view": view, "/v1/caught-up": null});
-    let old = json!({"/v1/view": view});
-    for (documents, timeout, code, error) in [
-        // Well below the 5 s after which a request fails with an error of its own.
-        (slow, "3s", 1, "a has not finished comparing itself with its peers"),
-        (old, "1m", 2, "a runs release 0.1.2 or older"),
-    ] {
-        let agent = scripted_agent(documents);
-        let ended = headcount(&["wait", "--caught-up", "--timeout", timeout, "--agent", &agent]);
-        assert!(ended.code == Some(code) && ended.stderr.contains(error), "{}", ended.stderr);
-    }
+    // Well below the 5 s after which a request fails with an error of its own.
+    let agent = scripted_agent(slow);
+    let ended = headcount(&["wait", "--caught-up", "--timeout", "3s", "--agent", &agent]);
+    let error = "a has not finished comparing itself with its peers";
+    assert!(ended.code == Some(1) && ended.stderr.contains(error), "{}", ended.stderr);
 }
 
 #[test]
-fn forget_evicts_at_an_agent_of_an_older_release_if_a_ban_is_free() {
+fn an_agent_that_lacks_a_route_is_an_error_that_asks_for_an_upgrade() {
     let mut view = view_of_a_pair();
-    view["members"][1]["status"] = json!("failed");
-    let ban = json!({"name": "c", "until_ms": 1, "reason": ""});
-    let evicted = json!({"name": "b", "for": "1m"});
-    let forget = |documents| {
-        let ended = headcount(&["forget", "b", "--yes", "--agent", &scripted_agent(documents)]);
-        (ended.code, ended.stdout + &ended.stderr)
-    };
+    view["members"].as_array_mut().expect("a list").push(Value::Null);
+    view["members"][2] = view["members"][1].clone();
+    view["members"][2]["name"] = json!("c");
+    view["members"][2]["status"] = json!("failed");
+    let agent = scripted_agent(json!({"/v1/view": view, "/v1/leaders": []}));
+    for command in [
+        "pause db",
+        "forget c --yes",
+        "forget --all-down --yes",
+        "wait --caught-up",
+        "leaders",
+        "drain",
+        "undrain",
+        "members --releases",
+        "doctor",
+    ] {
+        let words = Vec::from_iter(command.split(' ').chain(["--agent", &agent]));
+        assert_refused(&words, &["the agent runs an older release, so upgrade it"]);
+    }
 
-    let (code, text) = forget(json!({"/v1/view": view, "/v1/bans": [], "/v1/evict": evicted}));
-    assert_eq!((code, text.trim()), (Some(0), "b is forgotten"));
-    let (code, text) = forget(json!({"/v1/view": view, "/v1/bans": []}));
-    assert_ne!(code, Some(0), "the eviction is not requested: {text}");
-    let (code, text) = forget(json!({"/v1/view": view, "/v1/bans": vec![ban; 64]}));
-    assert!(code == Some(2) && text.contains("all 64 bans are in use"), "{text}");
-}
-
-#[test]
-fn a_pause_at_an_agent_of_an_older_release_asks_for_an_upgrade() {
-    let agent = scripted_agent(json!({}));
-    assert_refused(&["pause", "db", "--agent", &agent], &["its release knows no", "upgrade it"]);
+    let ended = headcount(&["pause", "", "--agent", &agent]);
+    assert!(ended.code == Some(2) && !ended.stderr.contains("upgrade"), "{}", ended.stderr);
 }

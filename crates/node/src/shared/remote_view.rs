@@ -11,6 +11,7 @@ use headcount_wire::{LinkReport, ViewMessage, ViewReply};
 use serde::{Deserialize, Serialize};
 
 use crate::listing::Listing;
+use crate::release;
 use crate::shared::Shared;
 use crate::shared::contact::Contact;
 use crate::text::escape_controls;
@@ -33,16 +34,13 @@ pub struct RemoteView {
     /// The state of the network links between the remote member and its peers. A peer is listed
     /// only if the remote member has heard from it recently.
     pub links: Vec<RemoteLink>,
-    /// The Headcount release that the remote member runs, such as `0.1.3`. `None` if the release is
-    /// 0.1.2 or older.
+    /// The Headcount release that the remote member runs, such as `0.2.0`. `None` if its reply does
+    /// not say.
     pub release: Option<String>,
-    /// For `headcount doctor`. `None` if the release is 0.1.11 or older.
+    /// For `headcount doctor`. `None` if the reply does not say.
     #[doc(hidden)]
     pub voters: Option<VotersView>,
 }
-
-/// The release of this library.
-pub(crate) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The part of the details in a reply that members get, too.
 #[derive(Deserialize, Serialize)]
@@ -92,7 +90,7 @@ pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewRepl
 /// The encoded reply to another member.
 pub(crate) fn encoded_reply(name: &Name, shared: &Shared, voters: VotersView) -> Vec<u8> {
     let mut message = ViewMessage::new(reply(name, shared, &shared.listing()));
-    let details = MemberDetails { release: RELEASE.to_owned(), voters: Some(voters) };
+    let details = MemberDetails { release: release::CURRENT.to_owned(), voters: Some(voters) };
     message.details = serde_json::to_string(&details).ok();
     message.encode()
 }
@@ -124,6 +122,6 @@ impl RemoteView {
     /// The view of this node itself.
     pub(crate) fn own(name: &Name, shared: &Arc<Shared>, voters: VotersView) -> RemoteView {
         let view = RemoteView::new(reply(name, shared, &shared.listing()), None, shared.now());
-        RemoteView { release: Some(RELEASE.to_owned()), voters: Some(voters), ..view }
+        RemoteView { release: Some(release::CURRENT.to_owned()), voters: Some(voters), ..view }
     }
 }

@@ -15,6 +15,7 @@ use super::vitals::VitalsView;
 use super::{HealthView, QuorumView, View};
 use crate::node::Node;
 use crate::problem::{Problem, ProblemKind};
+use crate::release;
 use crate::shared::remote_view;
 use crate::view::doubt::DoubtView;
 use crate::voters::VotersView;
@@ -27,16 +28,11 @@ pub(crate) struct Details {
     /// Without the problems and the contacts, which `view` has.
     pub(crate) health: HealthView,
     pub(crate) bans: Vec<BanDocument>,
-    #[serde(default)]
     release: String,
-    #[serde(default)]
     pub(crate) vitals: BTreeMap<String, VitalsView>,
-    #[serde(default)]
-    pub(crate) period_s: Option<f64>,
-    #[serde(default)]
+    pub(crate) period_s: f64,
     pub(crate) doubt: Option<DoubtView>,
-    #[serde(default)]
-    pub(crate) quorum: Option<QuorumView>,
+    pub(crate) quorum: QuorumView,
     /// See [`Node::notes`].
     #[serde(default)]
     pub(crate) notes: Vec<String>,
@@ -63,8 +59,8 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
     let ban =
         |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
     let bans = node.bans().into_iter().map(ban).collect();
-    let period_s = Some(node.condition().period.as_secs_f64());
-    let release = remote_view::RELEASE.to_owned();
+    let period_s = node.condition().period.as_secs_f64();
+    let release = release::CURRENT.to_owned();
     let details = Details {
         view,
         health,
@@ -73,7 +69,7 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
         vitals: VitalsView::all(node),
         period_s,
         doubt: DoubtView::of(node),
-        quorum: Some(QuorumView::of(node)),
+        quorum: QuorumView::of(node),
         notes: node.notes(),
         voters: Some(node.configured_voters()),
         history,

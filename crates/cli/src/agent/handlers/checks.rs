@@ -46,15 +46,7 @@ pub(super) async fn checks_of(
             Err(_) => format!("{name} sent a report that this agent cannot read"),
         },
         Err(CallError::Service { failure: CallFailure::UnknownService, .. }) => {
-            format!(
-                "{name} has no service checks: it is an embedded node, a session or an older agent"
-            )
-        }
-        // This is how the first release answers a call to a service that it lacks.
-        Err(CallError::Closed { .. }) => {
-            format!(
-                "{name} closed the connection: it runs a release without checks, or is stopping"
-            )
+            format!("{name} has no service checks: it is an embedded node or a session")
         }
         Err(error) => return Err(headcount::NodeError::from(error).into()),
     };

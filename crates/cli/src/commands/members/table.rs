@@ -1,6 +1,5 @@
 //! The table of `headcount members`.
 
-use headcount::ProblemKind;
 use headcount::inspector::VitalsView;
 use headcount::view::{MemberView, View};
 
@@ -81,11 +80,6 @@ pub(super) fn members(
     if wide {
         rows.push(WIDE_TITLES.map(Cell::from).to_vec());
     }
-    let with_gone = match selection {
-        Selection::Matching(filter) => filter.wants_gone(),
-        Selection::Troubled | Selection::All => true,
-    };
-    rows.extend(gone(view).filter(|_| with_gone).map(|gone| gone_row(gone, wide)));
 
     let mut more = Vec::new();
     for group in members.chunk_by(|(one, _), (other, _)| one == other) {
@@ -113,22 +107,6 @@ pub(super) fn members(
         text += &format!("\n{}", terminal.wrap(&more, 2));
     }
     Some(text)
-}
-
-/// Missing members that the view does not list, with their problems. Older agents list only members
-/// with a record.
-fn gone(view: &View) -> impl Iterator<Item = (&str, &str)> {
-    let problems = view.problems.iter().filter(|problem| problem.is(ProblemKind::Missing));
-    let named = problems.filter_map(|problem| Some((problem.about.as_deref()?, &*problem.message)));
-    named.filter(|(name, _)| !view.members.iter().any(|member| member.name == *name))
-}
-
-fn gone_row((name, why): (&str, &str), wide: bool) -> Vec<Cell> {
-    let unknown = if wide { WIDE_TITLES.len() - 3 } else { 1 };
-    let mut row = vec![State::Down.name(name), State::Down.cell(State::Down.word())];
-    row.extend((0..unknown).map(|_| Cell::from("")));
-    row.push(why.into());
-    row
 }
 
 fn row(state: State, member: &MemberView, view: &View) -> Vec<Cell> {
@@ -209,7 +187,7 @@ fn serving(member: &MemberView, view: &View) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::summary::tests::{accused, member, problem, view};
+    use crate::show::summary::tests::{accused, member, view};
 
     fn shown(view: &View, selection: &Selection<'_>, wide: bool) -> String {
         members(view, &Vitals::default(), selection, wide, &Terminal::PLAIN).expect("some members")
@@ -229,23 +207,6 @@ mod tests {
                         ● n1  up       12 min  eu-1              this node\n\
                         ● n2  up       12 min  eu-1";
         assert_eq!(text, expected);
-    }
-
-    #[test]
-    fn a_missing_member_that_an_older_agent_only_names_is_listed_as_down() {
-        let text = ["failed 9 min ago and has not returned", "start it again"];
-        let problems = vec![problem("missing", Some("n9"), text)];
-        let view = View { problems, ..view(vec![member("n1", "alive")]) };
-        let text = shown(&view, &Selection::Troubled, false);
-        assert!(
-            text.starts_with("✗ n9  down          failed 9 min ago and has not returned\n"),
-            "{text}"
-        );
-        let wide = shown(&view, &Selection::All, true);
-        assert!(
-            wide.lines().nth(1).is_some_and(|line| line.ends_with(" has not returned")),
-            "{wide}"
-        );
     }
 
     #[test]

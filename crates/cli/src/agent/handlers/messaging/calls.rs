@@ -102,7 +102,7 @@ fn describe(member: String, result: Result<Bytes, CallError>, late_at: Instant) 
             CallEvent::NoHandler { member }
         }
         Err(CallError::Service { failure: CallFailure::Failed(error), .. }) => {
-            // The handler may be any program, or belong to an older release.
+            // The handler may be any program.
             CallEvent::Failed { member, error: redact_tickets(&error) }
         }
         Err(CallError::Node(NodeError::NoAnswer { .. }) | CallError::Closed { .. })

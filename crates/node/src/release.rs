@@ -2,11 +2,21 @@
 //!
 //! This module serves the `headcount` program. It is no stable interface.
 
+use std::sync::LazyLock;
+
 /// The release of this library.
 pub(crate) const CURRENT: &str = env!("CARGO_PKG_VERSION");
 
 /// The oldest release from which a cluster upgrades one member at a time.
 pub const PREVIOUS: &str = "0.1.12";
+
+/// The remedy for nodes whose releases are too far apart. Either of them may be the older one.
+pub static REMEDY: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "upgrade the older members one release at a time, starting with {PREVIOUS} if they are \
+         older than that; or stop all members, and start them with the same release"
+    )
+});
 
 /// The numbers of a release, by which releases are ordered. As text, 0.1.10 would come before 0.1.9.
 pub fn numbers(release: &str) -> Vec<u32> {

@@ -5,7 +5,7 @@ use headcount::{Problem, ProblemKind};
 
 /// The problems about the whole cluster or the whole view, the most serious first.
 pub(crate) fn general_problems(view: &View) -> impl Iterator<Item = &Problem> {
-    let kinds = [ProblemKind::CutOff, ProblemKind::NoneServing];
+    let kinds = [ProblemKind::CutOff, ProblemKind::NoneServing, ProblemKind::OldRelease];
     let of_kind = |kind| view.problems.iter().filter(move |problem| problem.is(kind));
     kinds.into_iter().flat_map(of_kind)
 }

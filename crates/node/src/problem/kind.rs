@@ -96,4 +96,5 @@ kinds! {
     NoneServing => "none_serving",
     ParametersDiffer => "parameters_differ",
     Alone => "alone",
+    OldRelease => "old_release",
 }

@@ -303,6 +303,12 @@ impl Member {
         self.attributes.keys
     }
 
+    /// Whether the member supports a protocol version that this build supports too.
+    #[doc(hidden)]
+    pub fn has_common_protocol(&self) -> bool {
+        self.attributes.protocol.common(headcount_wire::PROTOCOL).is_some()
+    }
+
     /// Whether the member has an observation that may end without an event.
     pub(crate) fn is_volatile(&self) -> bool {
         let lasting = Observed {

@@ -1,0 +1,83 @@
+//! A live member that has no protocol version in common with this node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headcount::testing::{Memory, Network};
+use headcount::transport::Transport;
+use headcount::{Name, Node, Problem, Status};
+use headcount_state::{Attributes, Claim, Instance, Life, ProtocolRange, Update, Version};
+use headcount_wire::{
+    Body, ClusterId, DEFAULT_BUDGET, DatagramBuilder, Heartbeat, PROTOCOL, Target,
+};
+use tokio::time::sleep;
+
+const CLUSTER: &str = "releases";
+
+async fn start(name: &str, socket: Memory, seed: Option<&Node>) -> Node {
+    let builder = Node::builder(CLUSTER).name(name).seeds(seed.map(Node::address));
+    builder.start_on(socket).await.expect("it starts")
+}
+
+/// Gossips the record of the member `old`, which never answers, to `node`.
+async fn announce(socket: &mut Memory, protocol: ProtocolRange, node: &Node) {
+    let name = Name::new("old").expect("a name");
+    let life = Life { generation: 1, instance: Instance::from_u64(1).expect("not zero") };
+    let claim = Claim { id: name.id(), version: Version::new(life, 0, Status::Alive), over: None };
+    let heartbeat = Heartbeat::new(Target::of(name.id(), life));
+    let attributes = Attributes::new(name, socket.local(), life, protocol).with_digest();
+
+    let (cluster, body) = (ClusterId::of(CLUSTER), Body::Gossip { table: None });
+    let mut datagram = DatagramBuilder::new(cluster, DEFAULT_BUDGET, &heartbeat, &body);
+    assert!(
+        datagram.push(&Update { attributes: Some(Arc::new(attributes)), ..Update::claim(claim) })
+    );
+    socket.send(node.address(), &datagram.finish()).expect("sent");
+    sleep(Duration::from_secs(1)).await;
+}
+
+fn problem(node: &Node) -> Option<Problem> {
+    node.problems().into_iter().find(|problem| problem.kind == "old_release")
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_listed_and_named_and_holds_back_a_restart_until_it_is_upgraded_or_gone() {
+    for (version, is_upgraded) in [(PROTOCOL.min - 1, true), (PROTOCOL.max + 1, false)] {
+        let network = Network::new(0);
+        let bind = |host: u8| network.bind(([127, 2, 0, host], 7_946).into());
+        let a = start("a", bind(1), None).await;
+        let b = start("b", bind(2), Some(&a)).await;
+        sleep(Duration::from_secs(20)).await;
+
+        let mut socket = bind(3);
+        announce(&mut socket, ProtocolRange { min: version, max: version }, &a).await;
+        // The second node knows the member only from the first.
+        for node in [&a, &b] {
+            assert!(node.member("old").is_some_and(|member| member.is_live()));
+            let problem = problem(node).expect("it is a problem");
+            assert!(problem.message.contains("in common with old, so"), "{problem}");
+            assert_eq!(node.catching_up().await, Some(problem.text));
+        }
+
+        drop(socket);
+        let _upgraded = match is_upgraded {
+            true => Some(start("old", bind(3), Some(&a)).await),
+            false => None,
+        };
+        sleep(Duration::from_secs(30)).await;
+        for node in [&a, &b] {
+            assert_eq!(node.member("old").expect("listed").is_live(), is_upgraded);
+            assert_eq!((problem(node), node.catching_up().await), (None, None));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_common_version_is_enough() {
+    let network = Network::new(0);
+    let [own, mut other] = [1, 2].map(|host| network.bind(([127, 2, 0, host], 7_946).into()));
+    let node = start("a", own, None).await;
+    announce(&mut other, ProtocolRange { min: 1, max: PROTOCOL.min }, &node).await;
+    assert!(node.member("old").is_some_and(|member| member.is_live()));
+    assert_eq!(problem(&node), None);
+}

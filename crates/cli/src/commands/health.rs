@@ -84,22 +84,24 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
 /// The source does not answer, or there are problems.
 pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let view = if args.json {
-        let view = source.view().await?;
+    let (mut view, notes) = match args.json {
+        true => (source.view().await?, Vec::new()),
+        false => source.view_and_notes().await?,
+    };
+    let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await?;
+    let releases = Releases::of(&answers);
+    view.problems.extend(releases.problem());
+
+    if args.json {
         output::json(&view.problems)?;
-        view
     } else {
-        let (view, notes) = source.view_and_notes().await?;
         let terminal = Terminal::now();
         output::line(&problems(&view, &terminal))?;
-
-        let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await?;
-        let differences = [Releases::of(&answers).mixture(), voter_lists::difference(&answers)];
+        let differences = [releases.mixture(), voter_lists::difference(&answers)];
         for note in notes.into_iter().chain(differences.into_iter().flatten()) {
             output::line(&terminal.wrap(&format!("note: {note}"), 2))?;
         }
-        view
-    };
+    }
     if view.joined && view.problems.is_empty() { Ok(()) } else { Err(Failure::Reported) }
 }
 

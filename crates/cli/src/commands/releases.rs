@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use headcount::release;
 use headcount::view::{MemberView, View};
+use headcount::{Problem, ProblemKind, release};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
@@ -68,9 +68,27 @@ impl Releases {
 
     /// A sentence, if the members run different releases.
     pub(super) fn mixture(&self) -> Option<String> {
+        let parts = self.parts(|_| true);
+        (parts.len() > 1)
+            .then(|| format!("the members run different releases: {}", parts.join("; ")))
+    }
+
+    /// The problem of members that run a release before the previous one. Nodes cannot report it
+    /// themselves, because most of those releases have the protocol version of the previous one.
+    pub(super) fn problem(&self) -> Option<Problem> {
+        let parts = self.parts(release::is_too_old);
+        (!parts.is_empty()).then(|| {
+            let message =
+                format!("members run a release before {}: {}", release::PREVIOUS, parts.join("; "));
+            Problem::of(ProblemKind::OldRelease, message).with_remedy(release::REMEDY.as_str())
+        })
+    }
+
+    /// Each selected release with its members, the oldest first.
+    fn parts(&self, is_selected: fn(&str) -> bool) -> Vec<String> {
         let mut members: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (name, release) in &self.0 {
-            if let Some(release) = release {
+            if let Some(release) = release.as_deref().filter(|release| is_selected(release)) {
                 members.entry(release).or_default().push(name);
             }
         }
@@ -81,9 +99,7 @@ impl Releases {
         let part = |(release, names): &(&str, Vec<&str>)| {
             format!("{release} on {}", ranges(names.iter().copied(), NAMES_WIDTH))
         };
-        let parts: Vec<String> = members.iter().map(part).collect();
-        (parts.len() > 1)
-            .then(|| format!("the members run different releases: {}", parts.join("; ")))
+        members.iter().map(part).collect()
     }
 }
 

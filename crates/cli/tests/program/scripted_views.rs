@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::thread;
 
+use headcount::release::PREVIOUS;
 use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::{Value, json};
 
@@ -92,8 +93,8 @@ fn wait_fails_if_the_agent_does_not_tell_whether_it_has_caught_up() {
 #[test]
 fn an_agent_that_lacks_a_route_is_an_error_that_asks_for_an_upgrade() {
     let mut view = view_of_a_pair();
-    view["members"].as_array_mut().expect("a list").push(Value::Null);
-    view["members"][2] = view["members"][1].clone();
+    let peer = view["members"][1].clone();
+    view["members"].as_array_mut().expect("a list").push(peer);
     view["members"][2]["name"] = json!("c");
     view["members"][2]["status"] = json!("failed");
     let agent = scripted_agent(json!({"/v1/view": view, "/v1/leaders": []}));
@@ -114,4 +115,33 @@ fn an_agent_that_lacks_a_route_is_an_error_that_asks_for_an_upgrade() {
 
     let ended = headcount(&["pause", "", "--agent", &agent]);
     assert!(ended.code == Some(2) && !ended.stderr.contains("upgrade"), "{}", ended.stderr);
+}
+
+#[test]
+fn doctor_makes_a_release_before_the_previous_one_a_problem() {
+    let view = view_of_a_pair();
+    for (release, shown) in [
+        (json!("0.1.9"), Some("0.1.9 on b")),
+        (json!(null), Some("or older on b")),
+        (json!(PREVIOUS), None),
+    ] {
+        let agent = scripted_agent(json!({
+            "/v1/view": view,
+            "/v1/members/a/release": {"release": env!("CARGO_PKG_VERSION")},
+            "/v1/members/b/release": {"release": release},
+        }));
+        // On a busy host, an answer may miss the time limit of `doctor`.
+        eventually("doctor has the releases", || {
+            let text = headcount(&["doctor", "--agent", &agent]);
+            let json = headcount(&["doctor", "--json", "--agent", &agent]);
+            let problem = &json.json()[0];
+            [text.code, json.code] == [Some(shown.is_some().into()); 2]
+                && text.stdout.contains("different releases")
+                && text.stdout.contains("no problems found") == shown.is_none()
+                && shown.is_none_or(|shown| {
+                    problem["kind"] == "old_release"
+                        && problem["message"].to_string().contains(shown)
+                })
+        });
+    }
 }

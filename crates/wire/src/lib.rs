@@ -37,7 +37,6 @@ mod address;
 mod ban;
 mod cluster;
 mod compact;
-mod compat;
 mod datagram;
 mod error;
 mod facts;
@@ -62,7 +61,6 @@ mod proto {
 pub use ban::{Ban, MAX_BAN_REASON_BYTES, MAX_BANS};
 pub use cluster::ClusterId;
 pub use compact::{from_compact, to_compact};
-pub use compat::*;
 pub use datagram::{
     Body, DEFAULT_BUDGET, DatagramBuilder, DatagramMessage, Finding, MAX_BUDGET, MAX_UPDATES,
     MIN_BUDGET, TablePart,

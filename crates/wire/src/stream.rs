@@ -200,11 +200,9 @@ impl FrameMessage {
             heartbeat: Some(self.heartbeat.to_proto()),
             frame: Some(frame_to_proto(&self.frame)),
             datagrams: self.datagrams.iter().map(|datagram| datagram.to_vec()).collect(),
+            facts: self.facts.as_ref().map(FactsMessage::to_proto),
             ..Default::default()
         });
-        // All releases send the facts after the datagrams, although their field number is lower.
-        let facts = self.facts.as_ref().map(FactsMessage::to_proto);
-        writer.append(&proto::StreamFrame { facts, ..Default::default() });
         writer
     }
 

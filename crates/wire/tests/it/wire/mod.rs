@@ -3,7 +3,6 @@
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
 mod budget;
-mod deprecated;
 mod golden;
 mod hostile;
 mod request;

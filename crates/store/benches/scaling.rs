@@ -41,7 +41,7 @@ impl Pair {
     /// The peer fetches what it lacks, and its watch reads the changes.
     fn follow(&mut self) {
         let request = Message { held: self.peer.held().collect(), ..Message::default() };
-        for update in self.owner.answer(&request).updates {
+        for update in self.owner.answer_at(Time::ZERO, &request).updates {
             if let Update::Keys(delta) = update {
                 self.peer.receive(&delta);
             }

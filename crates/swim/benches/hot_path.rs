@@ -120,7 +120,7 @@ fn decode_20_records(times: u32) -> Duration {
     let body = Body::Gossip { table: None };
     let mut datagram = DatagramBuilder::new(cluster(), DEFAULT_BUDGET, &heartbeat(1), &body);
     let all: Vec<Update> = (1..=20).map(update).collect();
-    assert_eq!(datagram.pack(&all), all.len());
+    assert!(all.iter().all(|update| datagram.push(update)));
     let (bytes, pool) = (datagram.finish(), AttributesPool::new(64));
     repeat(times, |_| DatagramMessage::decode(cluster(), black_box(&bytes), Some(&pool)))
 }

@@ -130,7 +130,7 @@ impl Measured {
         let (seq, sync) = (self.seq, summary.sync);
         let heartbeat = Heartbeat { seq, view, sync, dead, ..heartbeat(member) };
         let mut datagram = DatagramBuilder::new(cluster(), DEFAULT_BUDGET, &heartbeat, body);
-        assert_eq!(datagram.pack(updates), updates.len());
+        assert!(updates.iter().all(|update| datagram.push(update)));
         datagram.finish()
     }
 

@@ -224,23 +224,10 @@ impl DatagramBuilder {
         fits
     }
 
-    /// Adds updates up to the first one that does not fit. Returns the number of added updates.
-    ///
-    /// If a new builder returns 0, the first update does not fit any datagram of this budget. Send
-    /// it without attributes, or over a stream.
-    pub fn pack<'a>(&mut self, updates: impl IntoIterator<Item = &'a Update>) -> usize {
-        updates.into_iter().take_while(|update| self.push(update)).count()
-    }
-
     /// The size so far, including the header. Never above the budget.
     #[expect(clippy::len_without_is_empty, reason = "a datagram is never empty")]
     pub fn len(&self) -> usize {
         self.writer.len()
-    }
-
-    /// The rest of the budget.
-    pub fn remaining(&self) -> usize {
-        self.budget.saturating_sub(self.len())
     }
 
     /// The bytes to send.

@@ -159,7 +159,7 @@ pub(crate) fn receive_call(world: &mut World, call: Call) -> bool {
         CallContent::Request(request) => {
             let store = running.and_then(|running| running.store.as_mut());
             let reply = store.and_then(|store| {
-                let reply = store.answer(&decode_store_message(&request).ok()?);
+                let reply = store.answer_at(world.now, &decode_store_message(&request).ok()?);
                 let bytes = Bytes::from(encode_store_message(&reply));
                 world.checkers.keys.sent(&reply, bytes.len());
                 Some(bytes)

@@ -20,7 +20,7 @@ fn check(input: &[u8]) {
 
     let mut builder =
         DatagramBuilder::new(CLUSTER, wire::MAX_BUDGET, &datagram.heartbeat, &datagram.body);
-    builder.pack(&datagram.updates);
+    _ = datagram.updates.iter().all(|update| builder.push(update));
     let encoded = builder.finish();
     let DatagramMessage { heartbeat, body, updates, .. } =
         DatagramMessage::decode(CLUSTER, &encoded, None).unwrap();

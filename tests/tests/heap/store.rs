@@ -85,7 +85,10 @@ fn the_keys_of_ended_processes_take_the_documented_memory() {
             fill_keys(&mut owner);
             reader.set_member(&name(&member), Instance::MIN, true);
             for update in owner
-                .answer(&Message { held: reader.held().collect(), ..Message::default() })
+                .answer_at(
+                    Time::ZERO,
+                    &Message { held: reader.held().collect(), ..Message::default() },
+                )
                 .updates
             {
                 if let Update::Keys(delta) = update {

@@ -106,7 +106,7 @@ impl Peers {
         };
         let mut datagram =
             DatagramBuilder::new(ClusterId::of(CLUSTER), DEFAULT_BUDGET, &heartbeat, body);
-        assert_eq!(datagram.pack(updates), updates.len());
+        assert!(updates.iter().all(|update| datagram.push(update)));
         self.socket.send_to(&datagram.finish(), self.node).expect("a datagram on loopback");
     }
 

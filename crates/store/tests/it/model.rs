@@ -188,7 +188,7 @@ impl World {
         match sent {
             Sent::Datagram(message) => store.hear(self.now, peer, &message),
             Sent::Request(message) => {
-                let reply = store.answer(&message);
+                let reply = store.answer_at(self.now, &message);
                 self.messages.push((to, from, Sent::Reply(reply)));
             }
             Sent::Reply(message) => store.answered(self.now, peer, Some(&message)),
@@ -509,7 +509,7 @@ fn a_value_that_fits_no_datagram_reaches_all() {
 fn a_refresh_does_not_pass_the_keys_of_an_earlier_process_as_fresh() {
     let refresh = |world: &mut World| {
         let request = world.nodes[0].store.refresh_request(world.nodes[1].owner.member).unwrap();
-        let reply = world.nodes[1].store.answer(&request);
+        let reply = world.nodes[1].store.answer_at(world.now, &request);
         let reader = &mut world.nodes[0].store;
         (reader.refreshed(&reply), reader.get("node-1", "key").is_some())
     };

@@ -26,7 +26,7 @@ pub(crate) fn pair(limits: Limits) -> (Store, Store) {
 /// bytes.
 pub(crate) fn fetch(reader: &mut Store, owner: &mut Store) -> usize {
     let request = Message { held: reader.held().collect(), ..Message::default() };
-    let updates = owner.answer(&request).updates;
+    let updates = owner.answer_at(Time::ZERO, &request).updates;
     for update in &updates {
         let Update::Keys(delta) = update else { continue };
         assert_eq!(reader.receive(delta), Received::Applied);

@@ -53,7 +53,7 @@ fn of_two_sources_of_the_same_page_only_the_faster_goes_on() {
     for key in 0..20 {
         owner.put(Time::ZERO, &map, key.to_string(), Some(vec![7; 60_000].into()), None).unwrap();
     }
-    let page = owner.answer(&offer(&mut reader, 0, "owner").unwrap());
+    let page = owner.answer_at(Time::ZERO, &offer(&mut reader, 0, "owner").unwrap());
     set_member(&mut reader, "other", 1, true);
     assert!(offer(&mut reader, 1, "other").is_some());
     for (peer, goes_on) in [("other", true), ("owner", false)] {

@@ -27,7 +27,7 @@ fn meet(store: &mut Store, name: &str, number: u64, is_live: bool) {
 /// `to` asks `from` for all that it lacks.
 fn pull(to: &mut Store, from: &mut Store) -> Vec<Received> {
     let everything = Message { range: Some(0..=u64::MAX), ..Message::default() };
-    let updates = from.answer(&everything).updates;
+    let updates = from.answer_at(Time::ZERO, &everything).updates;
     let deltas = updates.iter().filter_map(|update| match update {
         Update::Keys(delta) => Some(delta),
         Update::Entry(_) => None,
@@ -245,7 +245,7 @@ fn deleted_entries_never_take_the_room_of_living_ones() {
     let mut store = store_with("a", small());
     write_and_delete(&mut store, 0..1_000);
     let everything = Message { range: Some(0..=u64::MAX), ..Message::default() };
-    let marks = store.answer(&everything).updates.len();
+    let marks = store.answer_at(Time::ZERO, &everything).updates.len();
     assert!((10..20).contains(&marks), "a quarter of the room holds {marks} marks");
     let value = vec![0; 7_900];
     store.put(Time::ZERO, &MAP(), "large", Some(value.clone().into()), None).unwrap();
@@ -262,7 +262,7 @@ fn members_remember_the_same_latest_deletions_in_whatever_order_they_learnt_of_t
     write_and_delete(&mut stores[1], (0..200).filter(|key| key % 3 != 0).rev());
     let everything = Message { range: Some(0..=u64::MAX), ..Message::default() };
     for (from, to, name) in [(0, 1, "a"), (1, 0, "b"), (0, 1, "a")] {
-        let updates = stores[from].answer(&everything).updates;
+        let updates = stores[from].answer_at(Time::ZERO, &everything).updates;
         let message = Message { updates, ..Message::default() };
         stores[to].hear(Time::ZERO, MemberId::of(name), &message);
     }

@@ -99,10 +99,6 @@ impl Members {
         *self = Members::of(Arc::clone(&self.list), table, agreement);
     }
 
-    pub(crate) fn with_agreement(&self, agreement: Agreement) -> Members {
-        Members { agreement, ..self.clone() }
-    }
-
     /// Iterates over all members: live members, and members that have recently failed or left.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Member> {
         self.list.as_slice().iter()

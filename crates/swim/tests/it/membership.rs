@@ -173,14 +173,12 @@ fn a_name_conflict_is_cleared_two_minutes_after_the_other_process_stops() {
     net.engines.push(Some(Engine::new(config(), own, 5, net.now).expect("an engine")));
     net.join(4, 0);
     net.run(Duration::from_secs(60));
-    let shown = |net: &mut Net| {
-        let engine = net.engine(0);
-        (engine.member(id(3)).expect("a member").namesake().is_some(), engine.stranger_changes())
-    };
-    assert_eq!(shown(&mut net), (true, 1));
+    let has_namesake =
+        |net: &mut Net| net.engine(0).member(id(3)).expect("a member").namesake().is_some();
+    assert!(has_namesake(&mut net));
     net.kill(4);
     net.run(Duration::from_secs(2 * 60));
-    assert_eq!(shown(&mut net), (false, 2));
+    assert!(!has_namesake(&mut net));
 }
 
 #[test]
@@ -191,11 +189,11 @@ fn a_missing_member_keeps_its_evidence_when_its_record_is_gone() {
     net.run(Duration::from_secs(30));
     let failed = net.engine(0).member(id(3)).expect("a member");
     assert!(failed.accuser().is_some() && !failed.accusations().is_empty());
-    assert!(net.engine(0).missing_members().eq([failed.clone()]));
+    assert!(net.engine(0).missing_members().eq([failed.clone().into()]));
     net.run(Duration::from_secs(15 * 60));
     assert_eq!(net.engine(0).member(id(3)), None);
     assert!(net.engine(0).missing().map(|(name, _)| name).eq([failed.name()]));
-    assert!(net.engine(0).missing_members().eq([failed]));
+    assert!(net.engine(0).missing_members().eq([failed.into()]));
     net.run(Duration::from_secs(5 * 60));
     assert_eq!(net.engine(0).missing_members().count(), 0);
 }

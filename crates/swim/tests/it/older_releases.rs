@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use headcount_state::{MemberId, Name, Status};
-use headcount_swim::{Ban, StreamStep};
+use headcount_swim::StreamStep;
 use headcount_wire::{Body, Frame, FrameMessage};
 
 use crate::net::{self, Net, address, config, id, name};
@@ -81,35 +81,4 @@ fn a_forgotten_member_is_banned_only_while_a_member_of_an_older_release_is_live(
         let banned = Vec::from_iter(net.engine(0).bans().iter().map(|ban| ban.name.id()));
         assert_eq!(banned, Vec::from_iter(has_older_member.then_some(id(9))));
     }
-}
-
-#[test]
-fn restored_bans_and_members_are_in_force() {
-    let mut net = Net::new(1, &config());
-    let now = net.now;
-    let [banned, missing] = [8, 9].map(|node| Name::new(&name(node)).expect("a name"));
-    let bans = vec![Ban { name: banned, until_ms: u64::MAX, reason: "stolen".to_owned() }];
-    net.engine(0).restore_bans(now, bans.clone(), 3);
-    net.engine(0).restore_members(now, [(missing, address(9), String::new(), Duration::ZERO)]);
-    net.run(config().detection_time * 4);
-
-    assert_eq!(net.engine(0).bans(), bans);
-    assert_eq!(net.engine(0).cluster_health().missing, 1);
-    let is_gone = net.engine(0).gone_members();
-    assert_eq!([0, 8, 9].map(|node| is_gone(id(node))), [false, true, false]);
-}
-
-#[test]
-fn an_earlier_snapshot_takes_the_present_agreement_and_keeps_its_members() {
-    let mut net = Net::new(2, &config());
-    let start = net.now;
-    let earlier = net.engine(0).snapshot(start);
-    net.join(1, 0);
-    net.run(config().period * 6);
-
-    let now = net.now;
-    let updated = net.engine(0).with_agreement(&earlier, now);
-    assert_eq!(updated.iter().count(), 1);
-    assert_eq!(updated.agreement(), net.engine(0).agreement(now));
-    assert_ne!(updated.agreement(), earlier.agreement());
 }

@@ -245,7 +245,7 @@ impl World {
         let holders = shared.key_holders();
         assert!(holders.iter().map(|(_, it)| &**it).eq(rebuilt.iter().filter(|it| takes_keys(it))));
 
-        let mut missing: Vec<_> = engine.shared_missing_members().collect();
+        let mut missing: Vec<_> = engine.missing_members().collect();
         missing.sort_by_key(|member| Reverse(member.since()));
         let expired = missing.iter().filter(|it| engine.member(it.id()).is_none()).count();
         assert_eq!(shared.missing.load().members(), missing);

@@ -60,18 +60,8 @@ impl Engine {
             || self.shared.lost.lost_at(member.id()).is_some()
     }
 
-    /// An earlier snapshot with the present agreement. Takes constant time.
-    pub fn with_agreement(&self, members: &Members, now: Time) -> Members {
-        members.with_agreement(self.agreement(now))
-    }
-
-    /// The latest heartbeat from a member, if it arrived within ten periods, or within
+    /// The latest heartbeat from each member that was heard within ten periods, or within
     /// [`Config::check_age`](crate::Config::check_age) if that is longer.
-    pub fn contact(&self, id: MemberId) -> Option<PeerHeartbeat> {
-        self.shared.heartbeats.get(id)
-    }
-
-    /// The latest heartbeats from all members heard lately. See [`Engine::contact`].
     pub fn contacts(&self) -> impl Iterator<Item = (MemberId, PeerHeartbeat)> {
         self.shared.heartbeats.iter()
     }
@@ -219,17 +209,12 @@ impl Engine {
 
     /// The members of [`Engine::missing`] as they were last shown, with their accusers and
     /// evidence.
-    pub fn missing_members(&self) -> impl Iterator<Item = Member> {
-        self.shared_missing_members().map(Arc::unwrap_or_clone)
-    }
-
-    /// [`Engine::missing_members`], without copying the members whose records have expired.
     #[doc(hidden)]
-    pub fn shared_missing_members(&self) -> impl Iterator<Item = Arc<Member>> {
+    pub fn missing_members(&self) -> impl Iterator<Item = Arc<Member>> {
         self.shared.lost.latest().filter_map(|(id, _)| Some(self.missing_member(id)?.0))
     }
 
-    /// One of [`Engine::shared_missing_members`], and when it was lost.
+    /// One of [`Engine::missing_members`], and when it was lost.
     #[doc(hidden)]
     pub fn missing_member(&self, id: MemberId) -> Option<(Arc<Member>, Time)> {
         let lost_at = self.shared.lost.lost_at(id)?;
@@ -247,14 +232,6 @@ impl Engine {
     #[doc(hidden)]
     pub fn independent_live_len(&self) -> usize {
         self.shared.independent_members().0
-    }
-
-    /// Counts the changes of [`Member::namesake`] and [`Member::heard_from`], most of which no
-    /// event reports, and the changes of missing members that came from a peer or a state file, or
-    /// concern their successors. A driver that keeps a snapshot takes another one when this number
-    /// changes.
-    pub fn stranger_changes(&self) -> u64 {
-        self.view.strangers.changes() + self.view.replacements.changes() + self.facts.changes
     }
 
     /// Whether this node hears no other member, although some are live or missing, or although a

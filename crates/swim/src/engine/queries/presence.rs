@@ -56,15 +56,6 @@ impl Engine {
         })
     }
 
-    /// Returns a test of whether a member is known to be gone: it has left or is banned, or its
-    /// process has ended.
-    #[doc(hidden)]
-    pub fn gone_members(&self) -> impl Fn(MemberId) -> bool {
-        let end_of = self.member_ends();
-        let trusts_refusals = self.trusts_refusals();
-        move |id| end_of(id).is_some_and(|end| end != MemberEnd::Refused || trusts_refusals)
-    }
-
     /// Returns a function that gives the strongest sign of a member's end. A live member has none.
     #[doc(hidden)]
     pub fn member_ends(&self) -> impl Fn(MemberId) -> Option<MemberEnd> {

@@ -139,7 +139,7 @@ pub fn datagram(sender: &Engine, cluster: ClusterId, body: &Body, updates: &[Upd
     };
     let budget = sender.config().datagram_budget;
     let mut datagram = DatagramBuilder::new(cluster, budget, &heartbeat, body);
-    assert_eq!(datagram.pack(updates), updates.len());
+    assert!(updates.iter().all(|update| datagram.push(update)));
     datagram.finish().to_vec()
 }
 
@@ -147,7 +147,7 @@ pub fn datagram(sender: &Engine, cluster: ClusterId, body: &Body, updates: &[Upd
 fn forged(sender: &Engine, heartbeat: &Heartbeat, original: &DatagramMessage) -> Vec<u8> {
     let Config { cluster, datagram_budget, .. } = *sender.config();
     let mut datagram = DatagramBuilder::new(cluster, datagram_budget, heartbeat, &original.body);
-    datagram.pack(&original.updates);
+    _ = original.updates.iter().all(|update| datagram.push(update));
     datagram.finish().to_vec()
 }
 

@@ -26,11 +26,10 @@ proptest! {
         let mut builder = DatagramBuilder::new(CLUSTER, budget, &heartbeat, &body);
         let mut pushed = Vec::new();
         for update in updates {
-            let (before, room) = (builder.len(), builder.remaining());
+            let (before, room) = (builder.len(), budget - builder.len());
             let fits = builder.push(&update);
             prop_assert_eq!(fits, update_bytes(&update) <= room);
             prop_assert_eq!(builder.len() - before, if fits { update_bytes(&update) } else { 0 });
-            prop_assert_eq!(builder.len() + builder.remaining(), budget);
             pushed.extend(fits.then_some(update));
         }
         let bytes = builder.finish();
@@ -48,10 +47,10 @@ proptest! {
         while arrived.len() < table.len() {
             let rest = &table[arrived.len()..];
             let mut builder = DatagramBuilder::new(CLUSTER, budget, &samples::heartbeat(), &GOSSIP);
-            let packed = builder.pack(rest);
+            let packed = rest.iter().take_while(|update| builder.push(update)).count();
             prop_assert!(packed > 0);
             if let Some(next) = rest.get(packed) {
-                prop_assert!(update_bytes(next) > builder.remaining(), "stopped too early");
+                prop_assert!(update_bytes(next) > budget - builder.len(), "stopped too early");
             }
             let part = DatagramMessage::decode(CLUSTER, &builder.finish(), None).unwrap().updates;
             prop_assert_eq!(&part[..], &rest[..packed]);
@@ -127,7 +126,7 @@ proptest! {
     ) {
         let body = Body::Wants { keys };
         let mut builder = DatagramBuilder::new(CLUSTER, budget, &samples::heartbeat(), &body);
-        let packed = builder.pack(&updates);
+        let packed = updates.iter().take_while(|update| builder.push(update)).count();
         let bytes = builder.finish();
         prop_assert!(bytes.len() <= budget);
         prop_assert_eq!(&DatagramMessage::decode(CLUSTER, &bytes, None).unwrap().updates[..], &updates[..packed]);
@@ -150,8 +149,9 @@ fn the_room_is_computed_for_a_clamped_budget() {
 #[test]
 fn the_budget_is_clamped() {
     let room = |budget| {
-        let builder = DatagramBuilder::new(CLUSTER, budget, &samples::heartbeat(), &GOSSIP);
-        builder.len() + builder.remaining()
+        let mut builder = DatagramBuilder::new(CLUSTER, budget, &samples::heartbeat(), &GOSSIP);
+        builder.pad_to(usize::MAX);
+        builder.len()
     };
     assert_eq!(room(0), MIN_BUDGET);
     assert_eq!(room(usize::MAX), MAX_BUDGET);

@@ -138,7 +138,7 @@ proptest! {
         if let Ok(datagram) = DatagramMessage::decode(CLUSTER, &bytes, None) {
             let mut builder =
                 DatagramBuilder::new(CLUSTER, MAX_BUDGET, &datagram.heartbeat, &datagram.body);
-            prop_assert_eq!(builder.pack(&datagram.updates), datagram.updates.len());
+            prop_assert!(datagram.updates.iter().all(|update| builder.push(update)));
             prop_assert_eq!(DatagramMessage::decode(CLUSTER, &builder.finish(), None), Ok(datagram));
         }
     }

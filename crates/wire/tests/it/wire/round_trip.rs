@@ -20,7 +20,7 @@ pub(crate) fn unprefixed(bytes: &[u8]) -> &[u8] {
 
 fn decoded(heartbeat: &Heartbeat, body: &Body, updates: &[Update]) -> DatagramMessage {
     let mut builder = DatagramBuilder::new(CLUSTER, MAX_BUDGET, heartbeat, body);
-    assert_eq!(builder.pack(updates), updates.len());
+    assert!(updates.iter().all(|update| builder.push(update)));
     DatagramMessage::decode(CLUSTER, &builder.finish(), None).unwrap()
 }
 

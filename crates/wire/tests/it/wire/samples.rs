@@ -273,7 +273,7 @@ pub(crate) fn frames() -> [(&'static str, FrameMessage); 5] {
 pub(crate) fn rich_datagram() -> Vec<u8> {
     let [_, _, _, _, (_, body), ..] = bodies();
     let mut builder = DatagramBuilder::new(CLUSTER, 1_400, &heartbeat(), &body);
-    assert_eq!(builder.pack(&[record(7), suspicion(), full_record()]), 3);
+    assert!([record(7), suspicion(), full_record()].iter().all(|update| builder.push(update)));
     builder.finish().to_vec()
 }
 

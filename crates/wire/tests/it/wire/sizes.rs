@@ -54,7 +54,7 @@ fn messages_keep_their_sizes() {
     for (name, budget) in [("records in 512", MIN_BUDGET), ("records in 1,400", DEFAULT_BUDGET)] {
         let body = Body::Gossip { table: Some(TablePart { complete: false, reply: true }) };
         let mut builder = DatagramBuilder::new(CLUSTER, budget, &samples::heartbeat(), &body);
-        rows.push((name, builder.pack(&records)));
+        rows.push((name, records.iter().take_while(|update| builder.push(update)).count()));
     }
     for (name, budget) in [("symbols in 512", MIN_BUDGET), ("symbols in 1,400", DEFAULT_BUDGET)] {
         rows.push((name, sketch_room(budget)));

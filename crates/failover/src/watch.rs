@@ -101,7 +101,6 @@ impl Watch {
 
 /// Decides when the watchdog of a dead `headcount lead`, which still has the lock, counts as
 /// stalled.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OrphanWatch {
     lease: Duration,

@@ -22,6 +22,9 @@
 //! `cargo run -p headcount-fanout --example gossip`. For a complete node, use
 //! [`headcount`](https://docs.rs/headcount).
 //!
+//! This crate is internal. Only the programs that this page shows and the types that `headcount`
+//! exports are promised. The rest may change in any release.
+//!
 //! [`Peers`] selects from the live members:
 //! - Gossip targets, relays and exchange partners are uniformly random.
 //! - News goes to the next members in id order, and to random peers.

@@ -16,9 +16,7 @@ const SEARCHED_MAX: usize = 32;
 
 impl Peers {
     /// `copies` distinct peers, or all if there are fewer: the first of `successors` that are not
-    /// suspected, and then random peers. At least half of the targets are random. For the engine,
-    /// and no part of the API.
-    #[doc(hidden)]
+    /// suspected, and then random peers. At least half of the targets are random.
     pub fn news_targets<R: Rng + ?Sized>(
         &self,
         rng: &mut R,

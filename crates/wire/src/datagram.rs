@@ -149,10 +149,8 @@ pub struct DatagramMessage {
     /// The wills that came with the updates. They may be forged.
     pub proofs: Vec<Will>,
     /// The hash of the sender's facts, or 0.
-    #[doc(hidden)]
     pub facts_hash: u32,
     /// The hash of the sender's parameters, or 0.
-    #[doc(hidden)]
     pub parameters_hash: u32,
 }
 
@@ -186,19 +184,16 @@ impl DatagramBuilder {
     }
 
     /// Adds the hash of the sender's facts to an ack. Call it before any update is added.
-    #[doc(hidden)]
     pub fn add_facts_hash(&mut self, hash: u32) {
         self.writer.append(&proto::Datagram { facts_hash: hash, ..Default::default() });
     }
 
     /// Adds the hash of the sender's parameters to an ack. Call it before any update is added.
-    #[doc(hidden)]
     pub fn add_parameters_hash(&mut self, hash: u32) {
         self.writer.append(&proto::Datagram { parameters_hash: hash, ..Default::default() });
     }
 
     /// Adds as much padding as fits within `bytes` and the budget.
-    #[doc(hidden)]
     pub fn pad_to(&mut self, bytes: usize) {
         let room = bytes.min(self.budget).saturating_sub(self.len());
         let mut part = proto::Datagram { padding: vec![0; room], ..Default::default() };

@@ -17,6 +17,9 @@
 //! `cargo run -p headcount-fanout --example gossip`. For a complete node, use
 //! [`headcount`](https://docs.rs/headcount).
 //!
+//! This crate is internal. Only the programs that this page shows and the types that `headcount`
+//! exports are promised. The rest may change in any release.
+//!
 //! A datagram has a fixed header, a [`Heartbeat`], one [`Body`] and as many [`Update`]s as fit its
 //! budget. A stream carries [`Frame`]s of the same structure, or one [`Request`] and its reply.
 //!
@@ -66,7 +69,6 @@ pub use datagram::{
     MIN_BUDGET, TablePart,
 };
 pub use error::DecodeError;
-#[doc(hidden)]
 pub use facts::{BanFact, FACTS_VERSION, Facts, FactsMessage};
 pub use header::MAGIC;
 pub use heartbeat::{Heartbeat, Vitals};

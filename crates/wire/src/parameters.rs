@@ -24,7 +24,6 @@ pub struct Parameters {
 
 impl Parameters {
     /// A hash of detector, detection time and period. Never 0.
-    #[doc(hidden)]
     pub fn digest(self) -> u32 {
         let values = Parameters { epoch: 0, changed_by: None, ..self };
         (xxh3_64(&values.to_proto().encode_to_vec()) as u32).max(1)

@@ -45,7 +45,6 @@ pub struct RequestHeader {
     pub is_inspection: bool,
     /// The inspector also asks for the history of the member with this name, or of all members if
     /// it is empty.
-    #[doc(hidden)]
     pub history: Option<String>,
 }
 

@@ -130,7 +130,6 @@ pub struct FrameMessage {
     /// contents.
     pub datagrams: Vec<Bytes>,
     /// Facts, attached to a hello, a ping or an ack. The frame must still fit [`MAX_FRAME_BYTES`].
-    #[doc(hidden)]
     pub facts: Option<FactsMessage>,
 }
 

@@ -47,7 +47,6 @@ pub struct ViewMessage {
     /// What the member sees.
     pub reply: ViewReply,
     /// The details for an inspector. [`ViewMessage::decode`] does not check them.
-    #[doc(hidden)]
     pub details: Option<String>,
 }
 

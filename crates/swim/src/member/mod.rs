@@ -190,8 +190,7 @@ impl Member {
         self.observed.damped_until.filter(|_| self.is_live() && self.serving() == Serving::Starting)
     }
 
-    /// Whether the member has lately failed and returned repeatedly. For the list of problems, and
-    /// no part of the API.
+    /// Whether the member has lately failed and returned repeatedly. For the list of problems.
     #[doc(hidden)]
     pub fn is_flapping(&self, now: Time) -> bool {
         self.is_live() && now < self.observed.flaps_until

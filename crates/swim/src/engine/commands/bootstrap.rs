@@ -51,8 +51,7 @@ impl Engine {
         self.update_timers(now);
     }
 
-    /// Shifts the times at which members are probed. For the simulator, and no part of the API.
-    #[doc(hidden)]
+    /// Shifts the times at which members are probed. For the simulator.
     pub fn advance_probe_schedule(&mut self, now: Time, by: Duration) {
         self.detector.advance_clock(now, by);
     }

@@ -107,13 +107,11 @@ impl Engine {
     }
 
     /// The links that keep losing pings, in id order.
-    #[doc(hidden)]
     pub fn lossy_links(&self) -> impl Iterator<Item = (MemberId, LinkCondition)> {
         self.detector.lossy_links()
     }
 
     /// How many of the missing members fell silent together. 0 if they are too few for a partition.
-    #[doc(hidden)]
     pub fn lost_together(&self) -> usize {
         self.view.losses.together()
     }
@@ -181,13 +179,11 @@ impl Engine {
 
     /// Like [`Engine::is_not_reached`], but also before an accusation, which may never come if most
     /// members are unreachable.
-    #[doc(hidden)]
     pub fn misses_pings(&self) -> bool {
         self.detector.is_unreached() || self.detector.misses_pings()
     }
 
     /// Whether a live member is known to have answered a ping at its present address.
-    #[doc(hidden)]
     pub fn has_answered(&self, id: MemberId) -> bool {
         let verified = self.shared.routes.verified_address(id);
         verified.is_some() && verified == self.shared.table.peer_address(id)
@@ -209,27 +205,23 @@ impl Engine {
 
     /// The members of [`Engine::missing`] as they were last shown, with their accusers and
     /// evidence.
-    #[doc(hidden)]
     pub fn missing_members(&self) -> impl Iterator<Item = Arc<Member>> {
         self.shared.lost.latest().filter_map(|(id, _)| Some(self.missing_member(id)?.0))
     }
 
     /// One of [`Engine::missing_members`], and when it was lost.
-    #[doc(hidden)]
     pub fn missing_member(&self, id: MemberId) -> Option<(Arc<Member>, Time)> {
         let lost_at = self.shared.lost.lost_at(id)?;
         Some((self.shared.lost.shared(id).or_else(|| self.member(id).map(Arc::new))?, lost_at))
     }
 
     /// The name of the member that has taken the place of a missing member.
-    #[doc(hidden)]
     pub fn successor_of(&self, missing: MemberId) -> Option<&Name> {
         let successor = self.view.replacements.successor_of(missing)?;
         Some(&self.shared.table.get(successor)?.attributes.name)
     }
 
     /// The number of live members that are no HTTP sessions.
-    #[doc(hidden)]
     pub fn independent_live_len(&self) -> usize {
         self.shared.independent_members().0
     }

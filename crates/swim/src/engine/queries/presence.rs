@@ -25,31 +25,26 @@ pub enum MemberEnd {
 
 impl Engine {
     /// When the latest ping was sent that another host has acknowledged.
-    #[doc(hidden)]
     pub fn host_acked(&self) -> Time {
         self.host_contact.acked()
     }
 
     /// When contact ends unless more arrives. The time before `waiting_since` does not count.
-    #[doc(hidden)]
     pub fn contact_deadline(&self, waiting_since: Time) -> Time {
         self.host_contact.deadline(&self.shared.config, waiting_since)
     }
 
     /// Whether another host is live, and this node hears at least one.
-    #[doc(hidden)]
     pub fn hears_other_host(&self, now: Time) -> bool {
         self.host_contact.hears_other_host(&self.shared, now)
     }
 
     /// The other hosts that are live, or have failed since the latest acknowledged ping.
-    #[doc(hidden)]
     pub fn hosts_of_last_contact(&self) -> Vec<(Name, SocketAddr)> {
         self.host_contact.last_hosts(&self.shared)
     }
 
     /// Whether a refused connection shows that a process has ended.
-    #[doc(hidden)]
     pub fn trusts_refusals(&self) -> bool {
         isolation::trusts_refusals(&self.shared, |id| {
             self.missing_member(id).is_some_and(|(member, _)| member.is_proven_dead())
@@ -57,7 +52,6 @@ impl Engine {
     }
 
     /// Returns a function that gives the strongest sign of a member's end. A live member has none.
-    #[doc(hidden)]
     pub fn member_ends(&self) -> impl Fn(MemberId) -> Option<MemberEnd> {
         let table = &self.shared.table;
         let refused = set_of(table.refused_losses().map(|(id, _)| id));

@@ -42,7 +42,6 @@ impl Engine {
     }
 
     /// Whether this node has refuted a verdict that it has failed, since the last call.
-    #[doc(hidden)]
     pub fn take_refuted_failure(&mut self) -> bool {
         std::mem::take(&mut self.refuted_verdicts.is_new)
     }

@@ -69,8 +69,9 @@ fn a_forgotten_member_is_banned_only_while_a_member_of_an_older_release_is_live(
         let now = net.now;
         if has_older_member {
             let life = net::identity(&name(5), address(5), 1, 5).life;
-            let older =
-                net::update(net::attributes(&name(5), address(5), life, 0), 0, Status::Alive);
+            let mut attributes = net::attributes(&name(5), address(5), life, 0);
+            attributes.protocol.max = 1;
+            let older = net::update(attributes, 0, Status::Alive);
             let body = Body::Gossip { table: None };
             let datagram = net::datagram(net.engine(1), config().cluster, &body, &[older]);
             net.engine(0).receive(now, address(1), &datagram);

@@ -73,8 +73,8 @@ mod tests {
     use std::sync::Arc;
 
     use headcount_state::{
-        Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, Name, ProtocolRange, Serving,
-        Status, Tags, Version,
+        Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, Name, Serving, Status, Tags,
+        Version,
     };
     use headcount_wire::ClusterId;
 
@@ -94,7 +94,7 @@ mod tests {
             serving: Serving::Serving,
             zone: String::new(),
             tags: Tags::new(),
-            protocol: ProtocolRange { min: 1, max: 1 },
+            protocol: headcount_wire::PROTOCOL,
             unreachable: Vec::new(),
             keys: KeyIds::PLAIN,
         };

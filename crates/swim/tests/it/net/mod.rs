@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::{
-    Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, MemberId, Name, ProtocolRange,
-    Serving, Status, Tags, Time, Update, Version,
+    Attributes, AttributesVersion, Claim, Instance, KeyIds, Life, MemberId, Name, Serving, Status,
+    Tags, Time, Update, Version,
 };
 use headcount_swim::{Config, Engine, Event, Identity, StreamEnd, StreamId, StreamStep};
 use headcount_wire::{Body, ClusterId, DatagramBuilder, DatagramMessage, Heartbeat, Target};
@@ -107,7 +107,7 @@ pub fn attributes(name: &str, address: SocketAddr, life: Life, counter: u32) -> 
         serving: Serving::Serving,
         zone: String::new(),
         tags: Tags::new(),
-        protocol: ProtocolRange { min: 1, max: 1 },
+        protocol: headcount_wire::PROTOCOL,
         unreachable: Vec::new(),
         keys: KeyIds::PLAIN,
     }

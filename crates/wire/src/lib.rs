@@ -69,7 +69,7 @@ pub use datagram::{
     MIN_BUDGET, TablePart,
 };
 pub use error::DecodeError;
-pub use facts::{BanFact, FACTS_VERSION, Facts, FactsMessage};
+pub use facts::{BanFact, Facts, FactsMessage};
 pub use header::MAGIC;
 pub use heartbeat::{Heartbeat, Vitals};
 pub use parameters::Parameters;

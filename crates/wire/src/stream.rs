@@ -2,7 +2,6 @@ use bytes::Bytes;
 use headcount_state::{MemberId, ProtocolRange, Update, is_control};
 use prost::Message;
 
-use crate::ban::Ban;
 use crate::cluster::ClusterId;
 use crate::error::DecodeError;
 use crate::facts::FactsMessage;
@@ -74,8 +73,6 @@ pub struct Hello {
     /// Resumes an interrupted transfer: the sender already has the receiver's records up to this
     /// member id. `None`: start from the beginning.
     pub after: Option<MemberId>,
-    /// The members that operators keep out. They change together with the epoch of the parameters.
-    pub bans: Vec<Ban>,
     /// The Unix time of the sender, in milliseconds. 0: unknown.
     pub unix_ms: u64,
 }
@@ -295,7 +292,6 @@ fn hello_to_proto(hello: &Hello) -> proto::Hello {
         own: hello.own.as_ref().map(update::to_proto),
         parameters: hello.parameters.map(Parameters::to_proto),
         after: hello.after.map_or(0, MemberId::as_u64),
-        bans: hello.bans.iter().map(Ban::to_proto).collect(),
         unix_ms: hello.unix_ms,
     }
 }
@@ -317,7 +313,6 @@ fn hello_from_proto(hello: proto::Hello) -> Result<Hello, DecodeError> {
         own: hello.own.map(|own| update::from_proto(own, None)).transpose()?,
         parameters: hello.parameters.map(Parameters::from_proto),
         after: MemberId::from_u64(hello.after),
-        bans: Ban::all_from_proto(hello.bans)?,
         unix_ms: hello.unix_ms,
     })
 }

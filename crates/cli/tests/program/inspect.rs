@@ -352,7 +352,6 @@ fn a_table_of_1000_members_is_read_whole() {
         own: Some(own),
         parameters: None,
         after: None,
-        bans: Vec::new(),
         unix_ms: 0,
     };
     let mut updates: Vec<Update> = (2..1_000).map(|number| record(number).1).collect();

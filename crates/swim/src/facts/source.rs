@@ -2,8 +2,8 @@
 //!
 //! A peer that restarted at the same time may know as little as this process. So the process asks
 //! the first member on another host, and later each one that has been running longer than all that
-//! it has asked. Comparing hashes cannot replace this, because members of releases up to 0.1.3 send
-//! none.
+//! it has asked. Comparing hashes cannot replace this, because a node must also know when it has
+//! caught up.
 
 use headcount_state::Time;
 use headcount_wire::Heartbeat;

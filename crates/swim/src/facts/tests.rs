@@ -1,8 +1,8 @@
 //! The laws of the merge, its limits, and a model of three nodes with state files.
 
 mod fetches;
-mod older_releases;
 mod one_node;
+mod whole_list;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use stateright::{Checker, Model, Property};
 use super::members::CLAIMS_MAX;
 use super::setting_facts::{BAN_FACTS_MAX, SettingFacts};
 use super::settings::Clocks;
+use super::whole_list::settings as list_of;
 use super::*;
 use crate::shared::fixture::{START, after, attributes, heartbeat, id, life, name, shared_state};
 
@@ -111,7 +112,7 @@ proptest! {
     #[test]
     fn facts_survive_the_wire(facts in any_facts(), buckets in vec(any::<u32>(), 0..3)) {
         let message = FactsMessage { facts, buckets, cursor: 7, ..FactsMessage::default() };
-        prop_assert_eq!(sent_with_largest_hello(&message), message);
+        prop_assert_eq!(sent_with_hello(&message), message);
     }
 }
 
@@ -123,15 +124,14 @@ fn largest_ban(number: usize) -> Ban {
     }
 }
 
-fn sent_with_largest_hello(message: &FactsMessage) -> FactsMessage {
-    let (cluster, bans) = (shared_state(1).config.cluster, (0..64).map(largest_ban).collect());
+fn sent_with_hello(message: &FactsMessage) -> FactsMessage {
+    let cluster = shared_state(1).config.cluster;
     let hello = Hello {
         purpose: Purpose::Join,
         protocol: PROTOCOL,
         own: None,
         parameters: None,
         after: None,
-        bans,
         unix_ms: 0,
     };
     let mut frame = FrameMessage::new(heartbeat(0), Frame::Hello(hello));
@@ -143,16 +143,13 @@ fn sent_with_largest_hello(message: &FactsMessage) -> FactsMessage {
 fn a_fetch_transfers_all_facts_in_pages_and_then_only_the_buckets_that_differ() {
     let [mut from, mut to] = [(); 2].map(|()| ClusterFacts::new(&shared_state(1).config));
     let bans = (0..BAN_FACTS_MAX).map(|number| fact(FOREVER, largest_ban(number))).collect();
-    let older = older::settings(1, (0..64).map(largest_ban).collect(), None);
-    from.settings.restore(at(0), 0, &Facts { bans, ..older }, &Facts::default());
+    let list = list_of(1, (0..64).map(largest_ban).collect(), None);
+    from.settings.restore(at(0), 0, &Facts { bans, ..list }, &Facts::default());
     (0..2_000).for_each(|place| _ = from.members.merge(START, &claim(place, 0, Status::Failed, 0)));
     let mut cursor = Some(0);
     while let Some(first) = cursor {
-        let page = sent_with_largest_hello(&from.answer(
-            START,
-            &to.request(START, first, Scope::All),
-            Scope::All,
-        ));
+        let page =
+            sent_with_hello(&from.answer(START, &to.request(START, first, Scope::All), Scope::All));
         to.settings.merge(at(0), 0, &page);
         page.facts.members.iter().for_each(|update| _ = to.members.merge(START, update));
         cursor = Some(page.cursor).filter(|next| *next > first);
@@ -236,12 +233,12 @@ fn changes_with_equal_epochs_merge_under_a_larger_epoch_that_then_stays() {
 }
 
 #[test]
-fn the_list_of_an_older_release_overrides_only_facts_with_smaller_epochs() {
+fn a_whole_list_overrides_only_facts_with_smaller_epochs() {
     let mut node = Settings::new(parameters(5));
     node.set(at(0), 1, parameters(7));
     node.ban(at(0), 1, ban(1, FOREVER)).unwrap();
     node.ban(at(0), 1, ban(2, FOREVER)).unwrap();
-    node.restore(at(0), 3, &older::settings(3, vec![ban(3, FOREVER)], None), &Facts::default());
+    node.restore(at(0), 3, &list_of(3, vec![ban(3, FOREVER)], None), &Facts::default());
     assert_eq!(node.bans(), [ban(3, FOREVER), ban(2, FOREVER)]);
     assert_eq!(node.parameters().detection_time.as_secs(), 7);
     assert!(node.unban(at(0), 1, &name(3)));

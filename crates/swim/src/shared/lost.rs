@@ -116,12 +116,9 @@ impl LostMembers {
         }
     }
 
-    /// The lost members after `cursor`, in id order.
-    pub(crate) fn after(&self, cursor: Option<MemberId>) -> impl Iterator<Item = MemberId> {
-        self.lost
-            .iter()
-            .map(|(id, _)| id)
-            .skip_while(move |id| cursor.is_some_and(|cursor| *id <= cursor))
+    /// The lost members, in id order.
+    pub(crate) fn ids(&self) -> impl Iterator<Item = MemberId> {
+        self.lost.iter().map(|(id, _)| id)
     }
 
     /// The lost members and when each was lost, the latest first.
@@ -270,10 +267,10 @@ mod tests {
     }
 
     #[test]
-    fn lost_members_are_listed_from_a_cursor() {
+    fn lost_members_are_listed_in_id_order() {
         let (mut lost, ids) =
             (LostMembers::default(), [1, 2, 3].map(|it| MemberId::from_u64(it).unwrap()));
-        ids.into_iter().for_each(|id| lost.add(Time::ZERO, id));
-        assert!(lost.after(None).eq(ids) && lost.after(Some(ids[1])).eq([ids[2]]));
+        ids.into_iter().rev().for_each(|id| lost.add(Time::ZERO, id));
+        assert!(lost.ids().eq(ids));
     }
 }

@@ -1,7 +1,7 @@
 //! The server side of a stream: it accepts the caller, or refuses it with a reason.
 
 use headcount_state::{Attributes, MemberId};
-use headcount_wire::{FACTS_VERSION, Frame, Hello, Purpose, Refuse, RefuseCode};
+use headcount_wire::{Frame, Hello, Purpose, Refuse, RefuseCode};
 
 use crate::shared::context::{Context, own_record};
 use crate::stream_protocol::StreamHandlers;
@@ -21,18 +21,13 @@ impl StreamHandlers {
     pub(crate) fn admit(&mut self, cx: &mut Context<'_>, id: StreamId, hello: &Hello) {
         let Some(handler) = self.open.get_mut(&id) else { return };
         handler.sent = Sent::UpTo(hello.after);
-        let mut records = cx.table.len();
         if hello.purpose == Purpose::Join {
-            if hello.protocol.max < FACTS_VERSION {
-                handler.missing_sent = Sent::UpTo(None);
-                records += cx.lost.len();
-            }
             // A joining node also gets the newest graves. Without them, a rolling restart would
             // erase the cluster's memory of recent deaths. A peer that was cut off meanwhile could
             // then send an old claim about a dead member, and the cluster would add it as new.
             handler.outdated_at_peer.extend(cx.table.newest_graves().take(GRAVES_SENT));
         }
-        if cx.table_budget.take_table(cx.now, records) {
+        if cx.table_budget.take_table(cx.now, cx.table.len()) {
             handler.admitted_len = Some(cx.table.len());
         } else {
             handler.finish_with(redirect(cx, hello.own.as_ref().map(|own| own.claim.id)));

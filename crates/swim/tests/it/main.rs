@@ -18,7 +18,6 @@ mod net;
 mod networks;
 mod news;
 mod observers;
-mod older_releases;
 mod parameters;
 mod periods;
 mod quorum;

@@ -78,7 +78,6 @@ impl Engine {
             }
             Step::Hello(hello) => {
                 let parameters = Some(self.facts.settings.parameters_to_send());
-                let bans = self.facts.settings.bans_to_send(self.clocks(now));
                 let unix_ms = self.view.wall_clock.own_time_ms(hello.unix_ms);
                 let facts = match self.shared.streams.get(id) {
                     Some((Role::Serve, _)) => {
@@ -86,7 +85,7 @@ impl Engine {
                     }
                     _ => self.facts.summary(now),
                 };
-                let hello = Hello { parameters, bans, unix_ms, ..hello };
+                let hello = Hello { parameters, unix_ms, ..hello };
                 (Frame::Hello(hello), Vec::new(), Some(facts))
             }
             Step::Fetch(ping, cursor) => {

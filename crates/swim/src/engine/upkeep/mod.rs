@@ -1,4 +1,4 @@
 //! Upkeep: the work that keeps the state current, and that neither a peer nor the user asks for.
 
-mod missing;
+pub(super) mod missing;
 pub(super) mod periodic;

@@ -24,7 +24,7 @@ fn a_ban_ends_at_its_time_but_is_sent_until_it_has_ended_for_all_peers() {
     let clocks = Clocks { earliest_ms: 99, ..at(100) };
     node.refresh(clocks);
     assert_eq!(node.bans(), []);
-    assert_eq!(node.bans_to_send(clocks), [ban(1, 100)]);
+    assert!(node.ordinary().list().bans.iter().map(|fact| &fact.ban).eq([&ban(1, 100)]));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn unconfirmed_facts_are_accepted_once_under_a_new_epoch_or_dropped() {
 
 #[test]
 fn a_node_drops_a_ban_of_itself_only_if_the_ban_comes_from_its_file() {
-    let list = |place| older::settings(1, vec![ban(place, FOREVER)], None);
+    let list = |place| list_of(1, vec![ban(place, FOREVER)], None);
     for (ordinary, unconfirmed, kept) in [(list(0), banning(1, 2), 1), (banning(0, 2), list(2), 2)]
     {
         let mut node = restored(&ordinary, &unconfirmed);

@@ -523,7 +523,6 @@ fn a_hello_with_an_empty_protocol_range_is_invalid() {
         own: None,
         parameters: None,
         after: None,
-        bans: Vec::new(),
         unix_ms: 0,
     };
     let frame = FrameMessage::new(samples::heartbeat(), Frame::Hello(hello));

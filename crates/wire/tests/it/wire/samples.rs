@@ -250,7 +250,6 @@ pub(crate) fn frames() -> [(&'static str, FrameMessage); 5] {
                 own: Some(record(7)),
                 parameters: None,
                 after: None,
-                bans: Vec::new(),
                 unix_ms: 0,
             }),
         ),

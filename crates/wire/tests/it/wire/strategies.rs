@@ -205,14 +205,10 @@ pub(crate) fn stream_frame() -> impl Strategy<Value = FrameMessage> {
         },
     );
     let after = any::<u64>().prop_map(MemberId::from_u64);
-    let ban = ("[a-z]{1,9}", any::<u64>(), "[a-z ]{0,20}").prop_map(|(name, until_ms, reason)| {
-        headcount_wire::Ban { name: Name::new(&name).unwrap(), until_ms, reason }
-    });
-    let optional =
-        (proptest::option::of(update()), proptest::option::of(parameters), after, vec(ban, 0..3));
+    let optional = (proptest::option::of(update()), proptest::option::of(parameters), after);
     let hello = (purpose, protocol, optional, any::<u64>()).prop_map(
-        |(purpose, protocol, (own, parameters, after, bans), unix_ms)| {
-            Frame::Hello(Hello { purpose, protocol, own, parameters, after, bans, unix_ms })
+        |(purpose, protocol, (own, parameters, after), unix_ms)| {
+            Frame::Hello(Hello { purpose, protocol, own, parameters, after, unix_ms })
         },
     );
     let code = proptest::sample::select(vec![

@@ -30,7 +30,7 @@ pub const CALL_FAILURE_BIT: u32 = 1 << 31;
 /// [callee](RequestHeader::callee).
 pub const STAYS_OPEN_BIT: u32 = 1 << 30;
 
-/// The optional fields of a request. Older members neither send nor read them.
+/// The optional fields of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequestHeader {
@@ -200,7 +200,6 @@ pub enum Refusal {
 /// Encodes a refusal, without its length.
 pub fn encode_refusal(refusal: &Refusal) -> Vec<u8> {
     let (cause, message) = match refusal {
-        // An older caller shows the text.
         Refusal::Overloaded => (Cause::Overloaded, "the member is overloaded".to_owned()),
         Refusal::OtherMember(name) => (Cause::OtherMember, name.to_string()),
         Refusal::Banned => (Cause::Banned, "the caller is banned".to_owned()),

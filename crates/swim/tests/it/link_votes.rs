@@ -120,7 +120,7 @@ fn sessions_do_not_outvote_the_only_host_that_reaches_a_member() {
     assert_eq!(failed_for_link(&net), []);
 }
 
-/// Older releases need only two thirds of the votes, so they must get no such vote either.
+/// The node's own links may be the bad ones.
 #[test]
 fn a_node_that_reaches_few_members_votes_neither_for_nor_against_a_silent_one() {
     let mut net = Net::warmed_up(6);

@@ -69,8 +69,7 @@ fn no_member_fails_on_its_own_side_whenever_a_partition_heals() {
     }
 }
 
-/// Releases 0.1.0 and 0.1.1 accept a verdict with witnesses at once, also if it comes from across a
-/// partition.
+/// Witnesses on the same side of a partition prove nothing about the other side.
 #[test]
 fn the_verdicts_of_a_partitioned_node_name_no_witness() {
     let mut net = Net::warmed_up(40);

@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use headcount_state::sort::sort_by;
 use headcount_state::{MemberId, Name};
 
 use crate::History;
@@ -119,7 +118,7 @@ impl History {
         }
         cluster.availability_mean = (count > 0).then(|| sum / f64::from(count));
 
-        sort_by(&mut members, |a, b| {
+        members.sort_by(|a, b| {
             let availability = |r: &Reliability| r.totals.availability().unwrap_or(1.0);
             let failures = b.totals.failures.cmp(&a.totals.failures);
             let least = || availability(a).total_cmp(&availability(b));

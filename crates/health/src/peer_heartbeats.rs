@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use headcount_state::sort::sort_by;
 use headcount_state::{IdIndex, Life, MemberId, Time};
 
 /// The contents of a peer's latest heartbeat.
@@ -164,7 +163,7 @@ impl PeerHeartbeats {
             all.select_nth_unstable_by(count, |a, b| b.cmp(a));
         }
         all.truncate(count);
-        sort_by(&mut all, |a, b| b.cmp(a));
+        all.sort_by(|a, b| b.cmp(a));
         all.into_iter().map(|(_, peer)| peer).collect()
     }
 

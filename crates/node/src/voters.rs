@@ -24,7 +24,7 @@ impl VotersView {
             Electorate::Voters(names) => view.names.extend(names.iter().map(ToString::to_string)),
             Electorate::ExpectedSize(size) => view.expected_size = Some(*size),
         }
-        headcount_state::sort::sort_by(&mut view.names, String::cmp);
+        view.names.sort();
         view
     }
 }

@@ -7,8 +7,6 @@
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use headcount_state::sort::sort_by_key;
-
 use crate::text::Network;
 
 /// Linux lists its IPv6 addresses here with their flags, which `getifaddrs` leaves out.
@@ -91,7 +89,7 @@ fn select(network: &Network, mut addresses: Vec<HostAddress>) -> Vec<HostAddress
     });
     // The sort is stable, so the host's own address stays before the floating addresses that were
     // added later.
-    sort_by_key(&mut addresses, |it| {
+    addresses.sort_by_key(|it| {
         (it.is_on_loopback(), !it.is_up, it.ip.is_loopback(), it.ip.is_ipv6(), it.is_unstable)
     });
     addresses

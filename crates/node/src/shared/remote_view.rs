@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_heartbeat::LinkCondition;
-use headcount_state::sort::sort_by;
 use headcount_state::{MemberId, Name, Time};
 use headcount_swim::Member;
 use headcount_wire::{LinkReport, ViewMessage, ViewReply};
@@ -101,7 +100,7 @@ impl RemoteView {
         let ViewReply { name, view_id, joined, links, updates } = reply;
         let mut members: Vec<Member> =
             updates.iter().filter_map(|update| Member::reported(update, now)).collect();
-        sort_by(&mut members, |a, b| a.name().cmp(b.name()));
+        members.sort_by(|a, b| a.name().cmp(b.name()));
         let link = |link: LinkReport| RemoteLink {
             member: link.member,
             heard: link.heard,

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use headcount_state::Status;
-use headcount_state::sort::map_of;
 use headcount_swim::Member;
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +33,7 @@ impl VitalsView {
         let own = node.shared().report.load().vitals;
         let all =
             members.live().filter_map(of).chain([(node.name().to_owned(), own.load, own.uptime)]);
-        map_of(all.map(|(name, load, uptime)| {
+        BTreeMap::from_iter(all.map(|(name, load, uptime)| {
             (name, VitalsView { load, uptime_s: Some(uptime.as_secs()) })
         }))
     }

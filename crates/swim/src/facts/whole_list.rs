@@ -7,7 +7,6 @@
 use std::cmp::Reverse;
 
 use headcount_state::MemberId;
-use headcount_state::sort::sort_by_key;
 use headcount_wire::{Ban, BanFact, Facts, MAX_BANS, Parameters};
 
 /// The latest settings from a file without facts.
@@ -62,7 +61,7 @@ impl WholeList {
 /// The settings of a file without facts, as facts. Of too many bans, those that last longest stay.
 pub(crate) fn settings(epoch: u32, mut bans: Vec<Ban>, parameters: Option<Parameters>) -> Facts {
     if bans.len() > MAX_BANS {
-        sort_by_key(&mut bans, |ban| Reverse(ban.until_ms));
+        bans.sort_by_key(|ban| Reverse(ban.until_ms));
         bans.truncate(MAX_BANS);
     }
     Facts { older_epoch: epoch, older_bans: bans, older_parameters: parameters, ..Facts::default() }

@@ -16,7 +16,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use headcount_state::sort::sort;
 use headcount_state::{MemberId, Time};
 use rand::seq::{IteratorRandom, SliceRandom};
 
@@ -231,7 +230,7 @@ impl WallClock {
     fn median(&self) -> i64 {
         let leads = self.readings.iter().map(|it| it.ahead_ms.saturating_sub(self.own_ahead_ms));
         let mut sorted: Vec<i64> = leads.collect();
-        sort(&mut sorted);
+        sorted.sort();
         let middle = [sorted.len().saturating_sub(1) / 2, sorted.len() / 2];
         let middle = middle.iter().filter_map(|place| sorted.get(*place));
         middle.copied().min_by_key(|ahead| ahead.unsigned_abs()).unwrap_or_default()

@@ -6,11 +6,10 @@
 //! addresses of members, which normally ends it. It still tries the other addresses, because nodes
 //! that start together may have formed separate clusters there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use headcount_state::sort::{map_of, set_of};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
@@ -134,12 +133,12 @@ impl SeedSearch {
         let count = self.allowance.min(room);
         let mut taken = BTreeSet::new();
         if count > 0 && !self.admitting.is_empty() {
-            let heard = map_of(heard);
+            let heard = BTreeMap::from_iter(heard);
             // A stranger that answers a ping becomes a member, but only a join brings the rest of
             // its cluster at once.
             let mut admitters = self.admitting.iter().filter_map(|seed| heard.get(seed));
             if self.pinged.is_empty() || admitters.any(|member| !self.known.contains(member)) {
-                self.known = set_of(members);
+                self.known = BTreeSet::from_iter(members);
             }
 
             let has_aliases = self.admitting.difference(&self.known).count() >= ALIASES_MAX;

@@ -33,7 +33,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use headcount_state::sort::sort;
 use headcount_state::{MAX_UNREACHABLE, MemberId, Time};
 
 use super::Links;
@@ -125,7 +124,7 @@ impl Reach {
 /// for longest.
 fn report(mut silent: Vec<MemberId>, mut bad_since: Vec<(Time, MemberId)>) -> Vec<MemberId> {
     bad_since.retain(|(_, id)| !silent.contains(id));
-    sort(&mut bad_since);
+    bad_since.sort();
     silent.extend(bad_since.into_iter().map(|(_, id)| id));
     silent.truncate(MAX_UNREACHABLE);
     silent.sort_unstable();

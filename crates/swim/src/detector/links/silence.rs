@@ -38,7 +38,6 @@
 //!   - Why: The network may have healed onto a lossy link.
 //!   - Test: `a_ping_that_is_lost_after_a_heal_does_not_cost_a_detection_time` of the simulator.
 
-use headcount_state::sort::sort;
 use headcount_state::{MemberId, Standing, Time};
 
 use super::Links;
@@ -189,7 +188,7 @@ impl Links {
     ) {
         let silent = base.records.iter().filter_map(|(id, it)| Some((it.state.next_ping()?, id)));
         let mut silent: Vec<(Time, MemberId)> = silent.filter(|(at, _)| *at <= due).collect();
-        sort(&mut silent);
+        silent.sort();
 
         for (_, id) in silent.into_iter().take(count) {
             let record = base.records.entry(id);

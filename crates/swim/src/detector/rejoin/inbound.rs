@@ -12,7 +12,6 @@
 //!   - Why: It would fail again.
 //!   - Test: `a_node_with_a_wrong_address_fails_once_and_returns_when_the_address_works`.
 
-use headcount_state::sort::sort_by_key;
 use headcount_state::{Reason, Status, Time, Update};
 use headcount_wire::{Body, Target};
 use rand::RngExt;
@@ -122,7 +121,7 @@ pub(super) fn ask_for_pings(cx: &mut Context<'_>, timing: &Timing, members: usiz
     let mut asked = Vec::new();
     cx.peers.sample(cx.rng, usize::MAX, &[], &mut asked);
     let lately = cx.now - timing.suppression();
-    sort_by_key(&mut asked, |id| cx.heartbeats.get(*id).is_none_or(|heard| heard.at < lately));
+    asked.sort_by_key(|id| cx.heartbeats.get(*id).is_none_or(|heard| heard.at < lately));
     asked.truncate(members);
     let target = Target::of(cx.table.own_id(), cx.table.own_life());
     for id in asked {

@@ -1,9 +1,9 @@
 //! What the node's `presence` asks: whether this node has [contact](crate::contact), and which of
 //! the silent members may still run.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use headcount_state::sort::set_of;
 use headcount_state::{MemberId, Name, Reason, Status, Time};
 
 use crate::contact::isolation;
@@ -54,7 +54,7 @@ impl Engine {
     /// Returns a function that gives the strongest sign of a member's end. A live member has none.
     pub fn member_ends(&self) -> impl Fn(MemberId) -> Option<MemberEnd> {
         let table = &self.shared.table;
-        let refused = set_of(table.refused_losses().map(|(id, _)| id));
+        let refused = BTreeSet::from_iter(table.refused_losses().map(|(id, _)| id));
         move |id| {
             let claims = [table.get(id).map(|record| record.claim), self.facts.members.claim(id)];
             let missing = self.missing_member(id).map(|(member, _)| member);

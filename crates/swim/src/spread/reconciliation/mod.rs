@@ -22,7 +22,6 @@ pub(crate) mod state;
 use std::net::SocketAddr;
 
 use headcount_reconcile::{SKETCH_SYMBOLS_MAX, SketchElement, Symbol};
-use headcount_state::sort::sort;
 use headcount_state::{MemberId, OlderAt};
 use headcount_wire::{Body, Heartbeat, SketchPart, Target, sketch_room, update_bytes, wants_room};
 use rand::RngExt;
@@ -293,7 +292,7 @@ impl Spread {
             return;
         }
         let mut keys = keys.to_vec();
-        sort(&mut keys);
+        keys.sort();
         keys.dedup();
         keys.truncate(self.sketch_budget.take_records(cx.now, keys.len()));
         let news = keys.iter().flat_map(|key| cx.table.members_with_key(*key)).collect();

@@ -95,7 +95,7 @@ use std::time::Duration;
 use headcount_state::ProtocolRange;
 
 /// The protocol versions that this build supports.
-pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 1, max: 2 };
+pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 2, max: 2 };
 
 /// A duration as the messages carry it. Saturates.
 fn whole_millis(duration: Duration) -> u32 {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use headcount_state::{Attributes, ProtocolRange, Table};
 use headcount_wire::{Frame, FrameMessage, RefuseCode};
 
 use crate::event::SeedError;
@@ -99,6 +100,19 @@ fn a_server_refuses_while_it_leaves_or_its_budget_is_spent() {
         let mut server = End::new(shared, Role::Serve);
         while caller.send(&mut server) || server.send(&mut caller) {}
         assert_eq!((caller.refused, caller.chunks.len()), (Some(code), 0));
+    }
+}
+
+#[test]
+fn a_server_admits_only_a_caller_that_supports_protocol_version_2() {
+    for (min, max, refused) in [(1, 1, Some(RefuseCode::Protocol)), (1, 2, None), (2, 3, None)] {
+        let mut shared = shared_state_of(9, []);
+        let own = Attributes { protocol: ProtocolRange { min, max }, ..attributes(9, 1) };
+        shared.table = Table::new(own, shared.config.limits, START);
+        let mut caller = End::new(shared, join());
+        let mut server = End::new(shared_state(3), Role::Serve);
+        while caller.send(&mut server) || server.send(&mut caller) {}
+        assert_eq!((caller.refused, caller.chunks.is_empty()), (refused, refused.is_some()));
     }
 }
 

@@ -5,8 +5,10 @@
 //! it has asked. Comparing hashes cannot replace this, because a node must also know when it has
 //! caught up.
 
-use headcount_state::Time;
-use headcount_wire::Heartbeat;
+use headcount_state::{MemberId, Table, Time};
+use headcount_wire::{Heartbeat, PROTOCOL};
+
+use crate::shared::hosts::other_hosts;
 
 /// A peer must have started this much earlier to count as running longer. Heartbeats have uptimes
 /// in whole seconds.
@@ -37,6 +39,17 @@ impl FactsSource {
         let sender = started_ms(now, heartbeat);
         self.started_ms = Some(self.started_ms.map_or(sender, |source| source.min(sender)));
     }
+}
+
+/// Whether a member has no protocol version in common with this node. It can enter through a member
+/// that supports both versions, and cannot exchange facts with this node.
+pub(crate) fn is_incompatible(table: &Table, id: MemberId) -> bool {
+    table.get(id).is_some_and(|record| record.attributes.protocol.common(PROTOCOL).is_none())
+}
+
+/// The live members that can become the [`FactsSource`].
+pub(crate) fn possible_sources(table: &Table) -> impl Iterator<Item = MemberId> {
+    other_hosts(table).filter(|id| !is_incompatible(table, *id))
 }
 
 fn started_ms(now: Time, heartbeat: &Heartbeat) -> i64 {

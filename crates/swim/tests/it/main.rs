@@ -25,3 +25,4 @@ mod reach;
 mod sessions;
 mod tables;
 mod traffic;
+mod versions;

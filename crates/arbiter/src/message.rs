@@ -81,7 +81,8 @@ pub(crate) enum Reply {
         /// send it.
         #[serde(default)]
         needs: Option<Duration>,
-        /// This voter can read ledgers in the log. The first release cannot.
+        /// Always true, and never read. Without it, a Raft leader of release 0.1.12 refuses the
+        /// cluster's first pause, value or position.
         #[serde(default)]
         keeps_ledgers: bool,
         /// The ids of the voters in this voter's log. Releases up to 0.1.11 do not send them.

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::message::{Reply, Request, VoterRequest};
+use crate::message::{Reply, Request};
 
 /// The prefix of the error for an unknown request, in all releases.
 pub(crate) const UNREADABLE: &str = "unreadable request";
@@ -68,13 +68,6 @@ impl<N: Network> Peers<N> {
         let result = self.call_untracked(voter, request, limit).await;
         match &result {
             Ok(_) => self.silent().remove(voter),
-            // An older voter that does not know this client request still takes part in Raft, so it
-            // is not marked as silent.
-            Err(CallError::Older)
-                if matches!(request, Request::Ask(_) | Request::Voter(_, VoterRequest::Ask(_))) =>
-            {
-                None
-            }
             Err(error) => self.silent().insert(voter.to_owned(), error.to_string()),
         };
         result

@@ -233,10 +233,7 @@ impl<N: Network> SharedState<N> {
             }
             Some((id, name)) if may_forward => {
                 let request = Request::Voter(id, VoterRequest::Ask(ask));
-                match self.peers.call(&name, &request, limit).await {
-                    Err(CallError::Older) => self.ledger_refusal().await.map(Reply::Refused),
-                    reply => reply.ok(),
-                }
+                self.peers.call(&name, &request, limit).await.ok()
             }
             _ => None,
         };

@@ -11,7 +11,7 @@ use headcount_lead::{Answer, Arbiter, Candidate, Claim};
 use tokio::time::sleep;
 
 use crate::cluster::{Cluster, Link};
-use crate::suite::LEASE;
+use crate::suite::{LEASE, Referee, claim, wait};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -42,18 +42,19 @@ async fn set_if_absent_has_one_winner_and_values_and_pauses_survive_snapshots_an
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_the_first_value_needs_all_voters() {
+async fn the_first_pause_works_with_one_of_three_voters_down() {
     let cluster = Cluster::start(&NAMES).await;
     let (client, leader) = (cluster.client("x"), cluster.leader().await);
-    let other = NAMES.into_iter().find(|name| *name != leader).unwrap();
-    let order = Order::Set("k".to_owned(), "v".to_owned());
-    cluster.cut(other);
-    let error = client.order("g", &order).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("({other}: no answer)")), "{error}");
-    cluster.heal();
-    client.order("g", &order).await.unwrap();
-    cluster.cut(other);
-    assert_eq!(client.order("h", &order).await.unwrap().values["k"], "v");
+    let follower = NAMES.into_iter().find(|name| *name != leader).unwrap();
+    cluster.kill(follower);
+    wait(&client, &Referee::default(), &claim("g", "x", 1)).await;
+    assert!(client.order("g", &Order::Pause).await.unwrap().is_paused);
+
+    // The pause survives, although the next majority needs the voter that has missed it.
+    cluster.restart(follower).await;
+    cluster.kill(&leader);
+    sleep(LEASE * 5).await;
+    assert!(client.order("g", &Order::Look).await.unwrap().is_paused);
 }
 
 #[tokio::test(start_paused = true)]

@@ -336,7 +336,7 @@ async fn run(seed: u64) -> usize {
         for host in 0..HOSTS.len() {
             world.start(cluster, host, &round).await;
         }
-        // The first value needs all voters.
+        // The faults begin only once the voters answer.
         world.insist(&Order::Set("round".to_owned(), number.to_string()), &context).await;
 
         world.is_busy.set(true);

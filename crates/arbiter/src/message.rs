@@ -31,7 +31,6 @@ pub(crate) enum VoterRequest {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(Vote<u64>, State),
-    /// Releases up to 0.1.6 do not know this request.
     SnapshotPart(Vote<u64>, SnapshotPart),
     /// Asks whether the recipient has also lost contact with the Raft leader.
     PreVote,

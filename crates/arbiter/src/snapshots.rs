@@ -94,19 +94,12 @@ impl<N: Network> Transfer<'_, N> {
         let encoded =
             spawn_blocking(move || serde_json::to_string(&state).map(|text| (state, text)));
         let (state, text) = encoded.await.map_err(CallError::other)?.map_err(CallError::other)?;
-        let whole = self.call(VoterRequest::Snapshot(self.vote, state), self.limit);
-        let parts = self.send_parts(applied, &text);
-        if text.len() <= PART_BYTES_MAX {
-            match whole.await {
-                Err(_) => parts.await,
-                reply => reply,
-            }
-        } else {
-            match parts.await {
-                Err(CallError::Older) => whole.await,
-                reply => reply,
-            }
+        if text.len() <= PART_BYTES_MAX
+            && let Ok(reply) = self.call(VoterRequest::Snapshot(self.vote, state), self.limit).await
+        {
+            return Ok(reply);
         }
+        self.send_parts(applied, &text).await
     }
 
     async fn send_parts(

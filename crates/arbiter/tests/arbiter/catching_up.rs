@@ -69,7 +69,7 @@ impl Outage {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_that_cannot_take_a_large_snapshot_is_reported_and_catches_up_after_its_upgrade() {
+async fn a_voter_that_cannot_take_a_large_snapshot_is_reported_until_it_has_caught_up() {
     let outage = Outage::new(SNAPSHOT_GROUPS, &largest_value()).await;
     outage.cluster.refuse_snapshot_parts(true);
     outage.cluster.restart(outage.late).await;
@@ -78,14 +78,6 @@ async fn a_voter_that_cannot_take_a_large_snapshot_is_reported_and_catches_up_af
     outage.cluster.refuse_snapshot_parts(false);
     sleep(MINUTE / 10).await;
     assert_eq!(outage.problem(), None);
-    outage.assert_late_voter_counts().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_voter_gets_a_snapshot_in_one_request() {
-    let outage = Outage::new(SNAPSHOT_GROUPS, &"v".repeat(4_000)).await;
-    outage.cluster.refuse_snapshot_parts(true);
-    outage.cluster.restart(outage.late).await;
     outage.assert_late_voter_counts().await;
 }
 

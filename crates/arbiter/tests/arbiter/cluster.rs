@@ -34,8 +34,8 @@ struct Shared {
     messages: u64,
     /// The time that one byte of a request takes.
     byte_time: Duration,
-    /// The voters do not know snapshots in parts.
-    are_older: bool,
+    /// The voters cannot read the parts of a snapshot.
+    refuses_parts: bool,
 }
 
 impl Link {
@@ -66,11 +66,12 @@ impl Network for Link {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(io::Error::other("the request is too large"));
         }
-        let Shared { byte_time, are_older, .. } = *self.shared.lock().unwrap();
+        let Shared { byte_time, refuses_parts, .. } = *self.shared.lock().unwrap();
         if !byte_time.is_zero() {
             sleep(byte_time * request.len() as u32).await;
         }
-        let is_unknown = are_older && String::from_utf8_lossy(&request).contains("SnapshotPart");
+        let is_unknown =
+            refuses_parts && String::from_utf8_lossy(&request).contains("SnapshotPart");
         let request = if is_unknown { Vec::new() } else { request };
         let answer = self.carry(voter).await?.answer(&request).await;
         self.carry(voter).await?;
@@ -171,7 +172,7 @@ impl Cluster {
     }
 
     pub(crate) fn refuse_snapshot_parts(&self, refuses: bool) {
-        self.shared.lock().unwrap().are_older = refuses;
+        self.shared.lock().unwrap().refuses_parts = refuses;
     }
 
     pub(crate) fn lose_one_in(&self, messages: u64) {

@@ -18,7 +18,7 @@ use crate::voters::Voters;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Asks for the voter's id and capabilities. Also used to measure latency.
+    /// Asks for the voter's id and the state of its log. Also used to measure latency.
     Hello { voters: Vec<String> },
     /// From another voter, addressed to the voter with this id.
     Voter(u64, VoterRequest),
@@ -65,7 +65,7 @@ pub(crate) enum Ask {
     Order {
         group: String,
         order: Order,
-        /// The same in all copies of one request. Earlier releases neither send nor read it.
+        /// The same in all copies of one request. `None` if the system has no random numbers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         id: Option<u64>,
     },
@@ -76,8 +76,7 @@ pub(crate) enum Reply {
     Hello {
         id: u64,
         is_new: bool,
-        /// The heartbeat that this voter needs for its calls and writes. The first release does not
-        /// send it.
+        /// The heartbeat that this voter needs for its calls and writes.
         #[serde(default)]
         needs: Option<Duration>,
         /// Always true, and never read. Without it, a Raft leader of release 0.1.12 refuses the

@@ -23,7 +23,7 @@ pub(crate) enum CallError {
 }
 
 impl CallError {
-    /// Translates the text of [`Reply::Failed`], which is all that released voters send.
+    /// Translates the text of [`Reply::Failed`], so that an error names a voter that is too old.
     pub(crate) fn from_reason(reason: String) -> CallError {
         if reason.starts_with(UNREADABLE) { CallError::Older } else { CallError::Other(reason) }
     }

@@ -6,8 +6,7 @@ use crate::problem::VoterProblem;
 use crate::shared::SharedState;
 
 impl<N: Network> SharedState<N> {
-    /// What this voter still waits for. Every release sends its commit index with `AppendEntries`,
-    /// so the Raft leader may run any of them.
+    /// What this voter still waits for. `AppendEntries` tells it the Raft leader's commit index.
     pub(crate) fn catching_up(&self) -> Option<String> {
         let metrics = self.running().raft.metrics().borrow().clone();
         if self.is_raft_leader() && metrics.millis_since_quorum_ack.is_some() {

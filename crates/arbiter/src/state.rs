@@ -36,8 +36,7 @@ pub(crate) enum Command {
     },
     /// Removes a seat, if it still has this token.
     Release { group: String, token: Token },
-    /// Replaces a group's ledger and seat, on the same conditions as `Grant`. The first release
-    /// cannot read it.
+    /// Replaces a group's ledger and seat, on the same conditions as `Grant`.
     Keep { group: String, account: Account, replaces: Option<Token>, decided_by: LeaderId },
 }
 
@@ -54,8 +53,8 @@ pub(crate) struct State {
     last_token: LastToken,
 }
 
-/// The first release would skip the ledgers of a snapshot, and then grant seats that they forbid.
-/// So a snapshot with ledgers has its last token in a form which that release refuses.
+/// Stored snapshots have both forms. The second form makes a voter that knows no ledgers refuse the
+/// snapshot, instead of granting seats that they forbid.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 enum LastToken {

@@ -202,8 +202,8 @@ impl<N: Network> SharedState<N> {
     /// Decides the request if this voter is the Raft leader. Otherwise forwards it to the leader,
     /// if `may_forward`.
     async fn serve(&self, mut ask: Ask, may_forward: bool) -> Reply {
-        // Forwarding voters check bans too, because the Raft leader may run an earlier release that
-        // does not.
+        // Forwarding voters check bans too, because gossip may not have brought a ban to the Raft
+        // leader yet.
         match &mut ask {
             Ask::Claim(Claim { candidate, .. }) if self.is_banned(&candidate.name) => {
                 return Reply::Refused(format!("{} is banned", candidate.name));

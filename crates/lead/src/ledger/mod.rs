@@ -56,8 +56,8 @@ pub trait Keeper: Send + Sync + 'static {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ledger {
-    /// Increases with each change. At 0 the ledger is not stored, so the first release can read the
-    /// group's entries.
+    /// Increases with each change. At 0 the ledger is not stored, so a group that only has a lease
+    /// takes less room.
     version: u64,
     values: BTreeMap<String, String>,
     pause: Pause,

@@ -36,7 +36,7 @@ crates/node/src
     driver
     streams inspector
     builder metrics ownership view
-    node compat
+    node
     history join keys state_file store
     discovery rpc
     shared

@@ -16,9 +16,6 @@ use crate::transport::Transport;
 use crate::transport::connection::KeyMismatch;
 use crate::transport::udp::canonical;
 
-/// Log filters name this released target, which differs from the module path.
-const LOG_TARGET: &str = "headcount::sealing";
-
 #[derive(Debug)]
 pub(crate) struct Sealing {
     sealer: Sealer,
@@ -137,7 +134,7 @@ impl Sealing {
         };
         if key != self.sealer.key() {
             let before = self.sealer.key();
-            tracing::info!(target: LOG_TARGET, %key, %before, "this node encrypts with key {key}, and no longer with {before}");
+            tracing::info!(%key, %before, "this node encrypts with key {key}, and no longer with {before}");
             self.sealer.seal_with(key);
         }
     }

@@ -28,11 +28,6 @@ impl Args {
     /// # Errors
     /// A variable is invalid, or the file cannot be read or is invalid.
     pub(crate) fn configuration(self) -> Result<Configuration, Failure> {
-        if self.http_any_address {
-            let problem = "is gone, because every host could make the agent leave; use --observe IP:PORT \
-                           for probes and metrics, and --socket or ssh -L for the rest";
-            return Err(Failure::input("--http-any-address", problem));
-        }
         let mut variables = environment::variables();
         let environment = environment::read(&mut variables)?;
         let path = self.config.or(environment.config);

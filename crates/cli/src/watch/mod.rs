@@ -76,8 +76,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "KEY")]
     address_tag: Option<String>,
 
-    /// Template of the file: nginx, haproxy, prometheus, hosts, or the path of a Jinja template.
-    /// SIGHUP reads it again
+    /// Template of the file: nginx, haproxy, prometheus, hosts, or the path of a Jinja template,
+    /// such as ./hosts. SIGHUP reads it again
     #[arg(long, value_name = "NAME|PATH", requires = "write")]
     template: Option<PathBuf>,
 

@@ -1,8 +1,5 @@
 //! The shipped templates and those of the user.
 //!
-//! A file named `hosts` in the working directory takes precedence over the shipped template of that
-//! name.
-//!
 //! # Limits
 //! - There are no macros or includes.
 //! - Printing or comparing a missing value is an error, except in filters such as `selectattr` and
@@ -21,7 +18,6 @@ use super::renderer;
 use super::rendering::{Context, Rendering};
 use super::selection::Members;
 use crate::failure::Failure;
-use crate::runner::log::say;
 
 const SOURCE_BYTES_MAX: u64 = 1 << 20;
 
@@ -46,9 +42,7 @@ impl Shipped {
 
     /// The shipped template that `--template` names, if any.
     pub(super) fn named(path: &Path) -> Option<Shipped> {
-        let shipped = Shipped::from_str(path.to_str()?, false).ok()?;
-        // Releases without this template read the name as a path.
-        (shipped != Shipped::Hosts || !path.is_file()).then_some(shipped)
+        Shipped::from_str(path.to_str()?, false).ok()
     }
 }
 
@@ -86,7 +80,6 @@ impl Template {
                     "needs addresses; add --address-tag with the tag that has them",
                 ));
             }
-            None if path == "hosts" => say("using the file ./hosts, not the shipped template"),
             _ => {}
         }
         let source = read_checked(path, shipped).map_err(|problem| invalid(&problem))?;

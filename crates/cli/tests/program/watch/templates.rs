@@ -127,3 +127,16 @@ fn a_template_that_exceeds_a_limit_fails_and_the_file_stays() {
         assert_eq!(folder.read("list"), "old");
     }
 }
+
+#[test]
+fn a_file_named_like_a_shipped_template_is_used_only_by_its_path() {
+    let folder = Folder::new();
+    let _agent = folder.agent(&[]);
+    folder.write("hosts", "own template\n");
+    for (template, file, beginning) in
+        [("hosts", "shipped", "# Written by `headcount watch`"), ("./hosts", "own", "own template")]
+    {
+        let _watcher = folder.watch(&format!("--once --template {template} --write {file}"), "");
+        folder.wait_for(file, beginning);
+    }
+}

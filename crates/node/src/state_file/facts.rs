@@ -145,7 +145,7 @@ pub(super) struct SavedBan {
 }
 
 impl SavedBan {
-    pub(super) fn of(ban: &Ban) -> SavedBan {
+    fn of(ban: &Ban) -> SavedBan {
         SavedBan { name: ban.name.to_string(), until_ms: ban.until_ms, reason: ban.reason.clone() }
     }
 
@@ -167,7 +167,7 @@ pub(super) struct SavedParameters {
 }
 
 impl SavedParameters {
-    pub(super) fn of(parameters: Parameters) -> SavedParameters {
+    fn of(parameters: Parameters) -> SavedParameters {
         let millis = |time: Duration| u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         SavedParameters {
             detector: parameters.detector,

@@ -172,8 +172,8 @@ async fn a_member_that_was_missing_before_a_full_restart_is_missing_at_once() {
     cluster.nodes().for_each(|node| assert_eq!(missing(node), names(["c"])));
 }
 
-/// A member of an older release that returns later would give up its bans and parameters for a
-/// larger epoch.
+/// A member that returns later with a file without facts would give up its bans and parameters for
+/// a larger epoch.
 #[tokio::test(start_paused = true)]
 async fn the_missing_members_of_a_file_do_not_raise_the_epoch() {
     let (cluster, folder) = restart_after_a_failure().await;
@@ -182,6 +182,6 @@ async fn the_missing_members_of_a_file_do_not_raise_the_epoch() {
         assert_eq!(missing(cluster.node(name)), names(["c", "x"]));
         let text = std::fs::read(folder.path().join(name)).expect("a state file");
         let state: serde_json::Value = serde_json::from_slice(&text).expect("JSON");
-        assert_eq!(state["epoch"], 0);
+        assert_eq!(state["facts"]["epoch"], 0);
     }
 }

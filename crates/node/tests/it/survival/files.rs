@@ -185,3 +185,21 @@ async fn the_missing_members_of_a_file_do_not_raise_the_epoch() {
         assert_eq!(state["facts"]["epoch"], 0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_log_says_where_a_file_of_a_newer_format_is_kept() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let text = r#"{"version": 2, "cluster": "testing"}"#;
+    std::fs::write(folder.path().join("a"), text).expect("written");
+    let start = async {
+        let mut cluster = Cluster::new(1);
+        cluster.add("a", |it| file(&folder, "a", it)).await;
+        sleep(SETTLE).await;
+        cluster
+    };
+    let lines = crate::log::logged(tracing::Level::WARN, start).await;
+    let unused = folder.path().join("a.unused-1");
+    let messages = lines.iter().filter_map(|line| line["message"].as_str());
+    assert_eq!(messages.filter(|it| it.contains(&*unused.to_string_lossy())).count(), 1);
+    assert_eq!(std::fs::read_to_string(unused).expect("it is kept"), text);
+}

@@ -13,10 +13,11 @@ fn crates(package: &str) -> BTreeSet<String> {
     String::from_utf8_lossy(&listed.stdout).lines().map(words).collect()
 }
 
-/// 29 of these crates are cryptography, and 34 of the program's are the consensus of the voters.
+/// 29 of these crates are cryptography, and 4 decode text. 34 of the program's are the consensus of
+/// the voters.
 #[test]
 fn the_program_and_the_library_need_few_crates() {
-    for (package, most) in [("headcount-cli", 216), ("headcount", 100)] {
+    for (package, most) in [("headcount-cli", 220), ("headcount", 104)] {
         let needed = crates(package);
         assert!(needed.len() <= most, "{package} needs {}: {needed:#?}", needed.len());
     }

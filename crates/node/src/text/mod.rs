@@ -8,6 +8,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::UTF_8;
+
 pub(crate) use address::join;
 pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
 pub use advertised::{Advertised, Network};
@@ -34,17 +36,27 @@ pub fn decode(source: impl Read, bytes_max: u64) -> io::Result<String> {
         let problem = format!("it has more than {} KiB; is it the right file?", bytes_max / 1024);
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, problem));
     }
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => str::from_utf8(text).ok().map(str::to_owned),
+    let (text, encoding, has_errors) = UTF_8.decode(&bytes);
+    let text = with_line_feeds(&text);
+    let cause = if has_errors {
+        let before = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        format!("line {} has invalid bytes", before.split('\n').count())
+    } else if text.trim_start().lines().next().is_some_and(|line| line.contains('\0')) {
+        "it has NUL bytes, like UTF-16 without a byte-order mark".to_owned()
+    } else {
+        return Ok(text);
     };
-    // UTF-16 without a mark is valid UTF-8, with a zero in each character.
-    let text =
-        text.filter(|text| !text.bytes().take(2).any(|byte| byte == 0)).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text; save it as UTF-8")
-        })?;
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+    let problem = format!("it is not {} text: {cause}; save it as UTF-8", encoding.name());
+    Err(io::Error::new(io::ErrorKind::InvalidData, problem))
+}
+
+/// Like [`decode`], but bytes that are no text become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    with_line_feeds(&UTF_8.decode(bytes).0)
+}
+
+fn with_line_feeds(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 /// Like [`read`], for TOML. Web pages indent with no-break spaces, which TOML refuses and nobody
@@ -68,12 +80,6 @@ pub fn decode_toml(source: impl Read, bytes_max: u64) -> io::Result<String> {
         bare.replace('\u{a0}', " ") + quoted
     });
     Ok(lines.collect::<String>() + rest)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
-    let (units, rest) = bytes.as_chunks();
-    let units: Vec<u16> = units.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok().filter(|_| rest.is_empty())
 }
 
 /// A value without the blanks and the pair of quotes around it.
@@ -130,10 +136,22 @@ mod tests {
         for bytes in [text.as_bytes(), &marked, &little, &big] {
             assert_eq!(decode(bytes, BYTES_MAX).expect("readable"), text);
         }
-        let latin = b"gr\xf6\xdfte";
-        for bytes in [&latin[..], &little[2..], &little[..little.len() - 1]] {
-            let error = decode(bytes, BYTES_MAX).expect_err("another encoding");
-            assert!(error.to_string().contains("save it as UTF-8"), "{error}");
+    }
+
+    #[test]
+    fn bytes_that_are_no_text_are_refused_with_the_cause() {
+        let unmarked = "not UTF-8 text: it has NUL bytes, like UTF-16 without a byte-order mark";
+        for (bytes, cause) in [
+            (&b"a\r\nb\rgr\xf6\xdfte"[..], "not UTF-8 text: line 3 has invalid bytes"),
+            (b"\xff\xfea\0b", "not UTF-16LE text: line 1 has invalid bytes"),
+            (b"a\0", unmarked),
+            (b"\0a", unmarked),
+            (b"\n\0a\0", unmarked),
+            // A Cyrillic letter and a blank.
+            (b"\x30\x04 \0", unmarked),
+        ] {
+            let error = decode(bytes, BYTES_MAX).expect_err(cause);
+            assert_eq!(error.to_string(), format!("it is {cause}; save it as UTF-8"));
         }
     }
 

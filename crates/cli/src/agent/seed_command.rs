@@ -108,12 +108,15 @@ impl SeedCommand {
         };
         let exit = exit.map_err(|error| format!("failed: {error}"))?;
 
-        // Output that is no text counts as empty, so that the exit status is reported.
-        let output = text::decode(&output[..], OUTPUT_BYTES_MAX as u64).unwrap_or_default();
+        // The node reports an item that is no address, and uses the others.
+        let output = text::decode_lossy(&output);
         let seeds: Vec<String> = text::items(&output).map(str::to_owned).collect();
         let failure = match exit.failure() {
             Some(failure) => failure,
             None if seeds.is_empty() => "printed no seeds".to_owned(),
+            None if seeds.iter().all(|seed| seed.contains(['\0', char::REPLACEMENT_CHARACTER])) => {
+                "printed no UTF-8 text; convert its output, for example with iconv".to_owned()
+            }
             None => {
                 // Like a finished hook, the command may leave a daemon running, such as a tunnel.
                 child.killer().disarm();
@@ -199,6 +202,7 @@ mod tests {
         for line in [
             r"printf '\357\273\277a\r\n'",
             r"printf '\377\376a\0'",
+            r"printf '# gr\366\337te\na # caf\351\n'",
             "while sleep 1 && echo; do :; done & echo a",
         ] {
             assert_eq!(find(line).await.expect(line), ["a"]);
@@ -212,6 +216,8 @@ mod tests {
             ("no-such-program", "exit status 127 ("),
             ("no-such-program | cat", "printed no seeds ("),
             ("echo '# none'", "printed no seeds"),
+            (r"printf 'a\0\n\0'", "printed no UTF-8 text; convert"),
+            (r"printf 'caf\351'", "printed no UTF-8 text; convert"),
             ("yes", "printed more than 1024 KiB"),
         ] {
             let error = find(line).await.expect_err(line);

@@ -28,17 +28,7 @@ pub fn table(titles: &[String], rows: &[Vec<String>]) -> String {
 
 /// Escapes text for HTML content and attributes.
 pub fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for character in text.chars() {
-        match character {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            other => escaped.push(other),
-        }
-    }
-    escaped
+    minijinja::HtmlEscape(text).to_string()
 }
 
 /// The colours stay distinguishable with colour blindness, in light and in dark mode. Curves also

@@ -87,7 +87,7 @@ fn a_page_is_well_formed_and_self_contained() {
     for reference in ["http:", "https:", "//", "src=", "href=", "url(", "@import", "javascript:"] {
         assert!(!outside.contains(reference), "{reference}");
     }
-    assert!(html.contains("<h1>in &lt;b&gt;bold&lt;/b&gt;, seeds 1 to 2</h1>"));
+    assert!(html.contains("<h1>in &lt;b&gt;bold&lt;&#x2f;b&gt;, seeds 1 to 2</h1>"));
     assert!(html.contains("5 &lt; 6 &amp; &quot;so on&quot;"));
     for plot in PLOTS {
         assert!(html.contains(&format!("aria-label=\"{plot}. ")), "{plot}");

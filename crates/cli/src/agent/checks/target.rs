@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headcount::text;
 use hyper::Uri;
+use percent_encoding::percent_decode_str;
 
 const EXAMPLES: &str = "write http://127.0.0.1:8080/health or tcp://127.0.0.1:5432";
 
@@ -82,26 +83,11 @@ impl Target {
 
 /// RFC 7617, from the `user:password` of a URL.
 fn basic_authorization(credentials: &str) -> String {
-    let mut bytes = percent_decode(credentials);
+    let mut bytes = Vec::from_iter(percent_decode_str(credentials));
     if !credentials.contains(':') {
         bytes.push(b':');
     }
     format!("Basic {}", STANDARD.encode(bytes))
-}
-
-fn percent_decode(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let digits = part.get(..2).filter(|it| it.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let (byte, rest) = match digits.and_then(|it| u8::from_str_radix(it, 16).ok()) {
-            Some(byte) => (byte, &part[2..]),
-            None => (b'%', part),
-        };
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    bytes
 }
 
 impl fmt::Display for Target {
@@ -160,7 +146,8 @@ mod tests {
 
     #[test]
     fn credentials_are_percent_decoded() {
-        assert_eq!(percent_decode("a%2Fb%40%zz%"), b"a/b@%zz%");
+        let expected = format!("Basic {}", STANDARD.encode("a/b@:%zz%"));
+        assert_eq!(basic_authorization("a%2Fb%40:%zz%"), expected);
         assert_eq!(basic_authorization("a"), "Basic YTo=");
     }
 }

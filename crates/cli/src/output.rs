@@ -7,6 +7,7 @@
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use headcount::text::escape_controls_except;
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -60,12 +61,7 @@ pub fn json(value: &impl Serialize) -> Result<(), Failure> {
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character.is_control() && !matches!(character, '\n' | '\t') {
-                true => text.extend(character.escape_default()),
-                false => text.push(character),
-            }
-        }
+        text.push_str(&escape_controls_except(chunk.valid(), &['\n', '\t']));
         text.extend(chunk.invalid().escape_ascii().map(char::from));
     }
     text

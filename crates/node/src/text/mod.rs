@@ -114,9 +114,19 @@ pub fn shell_operand(name: &str) -> String {
 /// A text that a terminal shows as it is, instead of obeying it.
 #[doc(hidden)]
 pub fn escape_controls(text: &str) -> String {
-    let escape =
-        |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
-    text.chars().map(escape).collect()
+    escape_controls_except(text, &[])
+}
+
+/// Like [`escape_controls`], but the characters in `kept` stay.
+pub fn escape_controls_except(text: &str, kept: &[char]) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_control() && !kept.contains(&character) {
+            true => escaped.extend(character.escape_default()),
+            false => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod planted;
 mod quorum;
 mod recorder;
 mod regressions;
+mod released;
 #[cfg(feature = "system-tests")]
 mod scale;
 mod scenarios;

@@ -4,46 +4,33 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use serde::ser::SerializeStruct;
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 /// How often faults affected a node in each state, by kind of fault and by state. A node may be in
 /// several states at once. `simulation/cluster/faults/node_states.rs` defines the states.
 pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 
-/// The detail of a skipped check begins with this. [`Check`] was released without a field for it.
-pub(crate) const SKIPPED: &str = "skipped: ";
-
 /// The result of one check.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {
     /// Name of the check.
     pub name: String,
-    /// Whether it passed. A [skipped](Check::is_skipped) check does not fail a run.
+    /// Whether it passed. A skipped check does not fail a run.
     pub pass: bool,
+    /// Whether the run gave the check nothing to measure. `detail` then says why.
+    pub skipped: bool,
     /// What was found. If it failed, the last line is the command that replays the run.
     pub detail: String,
 }
 
 impl Check {
     pub(crate) fn new(name: &str, pass: bool, detail: impl Into<String>) -> Check {
-        Check { name: name.to_owned(), pass, detail: detail.into() }
+        Check { name: name.to_owned(), pass, skipped: false, detail: detail.into() }
     }
 
-    /// Whether the run gave the check nothing to measure. `detail` then says why.
+    /// The value of [`Check::skipped`].
     pub fn is_skipped(&self) -> bool {
-        self.pass && self.detail.starts_with(SKIPPED)
-    }
-}
-
-impl Serialize for Check {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("Check", 4)?;
-        fields.serialize_field("name", &self.name)?;
-        fields.serialize_field("pass", &self.pass)?;
-        fields.serialize_field("skipped", &self.is_skipped())?;
-        fields.serialize_field("detail", &self.detail)?;
-        fields.end()
+        self.skipped
     }
 }
 
@@ -158,12 +145,12 @@ impl fmt::Display for Report {
         }
 
         for check in &self.checks {
-            let (mark, detail) = match check.detail.strip_prefix(SKIPPED) {
-                _ if !check.pass => ("FAIL", check.detail.as_str()),
-                Some(why) => ("skipped", why),
-                None => ("ok  ", check.detail.as_str()),
+            let mark = match (check.pass, check.skipped) {
+                (false, _) => "FAIL",
+                (true, true) => "skipped",
+                (true, false) => "ok  ",
             };
-            writeln!(f, "  {mark} {}: {}", check.name, detail.replace('\n', "\n       "))?;
+            writeln!(f, "  {mark} {}: {}", check.name, check.detail.replace('\n', "\n       "))?;
         }
 
         match (self.outcome(), &self.expected_to_fail) {

@@ -2,13 +2,14 @@
 
 use crate::checkers::Text;
 use crate::record::Names;
-use crate::report::{Check, SKIPPED};
+use crate::report::Check;
 
 /// What a checker has found. The report turns it into a [`Check`].
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
     pub(crate) name: String,
     pub(crate) pass: bool,
+    pub(crate) skipped: bool,
     /// A failed check says what was expected and what happened. A passed check has one line, and
     /// further lines only for reservations: a terminal shows those, but not the first line.
     pub(crate) detail: Text,
@@ -16,12 +17,12 @@ pub(crate) struct Finding {
 
 impl Finding {
     pub(crate) fn new(name: &str, pass: bool, detail: impl Into<Text>) -> Finding {
-        Finding { name: name.to_owned(), pass, detail: detail.into() }
+        Finding { name: name.to_owned(), pass, skipped: false, detail: detail.into() }
     }
 
     /// A check that had nothing to measure.
     pub(crate) fn skipped(name: &str, why: &str) -> Finding {
-        Finding::new(name, true, format!("{SKIPPED}{why}"))
+        Finding { skipped: true, ..Finding::new(name, true, why.to_owned()) }
     }
 
     /// Marks a check as skipped if it passed only because it had nothing to measure.
@@ -32,11 +33,6 @@ impl Finding {
     /// Only a failed check gets names, so only a failure calls `names`.
     pub(crate) fn into_check(self, names: impl FnOnce() -> Names) -> Check {
         let detail = if self.pass { self.detail.unnamed() } else { self.detail.named(&names()) };
-        Check::new(&self.name, self.pass, detail)
-    }
-
-    #[cfg(test)]
-    pub(crate) fn is_skipped(&self) -> bool {
-        self.clone().into_check(Names::default).is_skipped()
+        Check { name: self.name, pass: self.pass, skipped: self.skipped, detail }
     }
 }

@@ -229,6 +229,6 @@ mod tests {
         keys.sampled(at(10), true, true);
         keys.ends(Some("planted".into()), 2);
         let [early, late] = [14, 15].map(|end| keys.finish(at(end), &mut Metrics::new()).remove(2));
-        assert!(early.is_skipped() && !late.pass);
+        assert!(early.skipped && !late.pass);
     }
 }

@@ -31,7 +31,7 @@ pub(super) fn describe(report: &Report, terminal: &Terminal) -> String {
         lines.extend(check.detail.lines().skip(1).map(|line| entry("note:", check, line)));
     }
     for check in skipped {
-        lines.push(entry("skipped", check, check.detail.trim_start_matches("skipped: ")));
+        lines.push(entry("skipped", check, &check.detail));
     }
     if !passed.is_empty() {
         let count = plural(passed.len() as u64, "check");
@@ -70,6 +70,7 @@ mod tests {
         let checks = checks.iter().map(|&(name, pass, detail)| Check {
             name: name.to_owned(),
             pass,
+            skipped: false,
             detail: detail.to_owned(),
         });
         Report {
@@ -87,12 +88,14 @@ mod tests {
     }
 
     fn mixed() -> Report {
-        report(&[
+        let mut report = report(&[
             ("a", true, "fine"),
-            ("b", true, "skipped: no process crashed"),
+            ("b", true, "no process crashed"),
             ("c", false, "expected 1, but 2\nheadcount sim run s --seed 1"),
             ("d", true, "fine\nnot counted: 1"),
-        ])
+        ]);
+        report.checks[1].skipped = true;
+        report
     }
 
     #[test]

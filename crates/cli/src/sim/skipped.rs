@@ -29,10 +29,9 @@ impl SkippedChecks {
     pub(super) fn add<'a>(&mut self, checks: impl IntoIterator<Item = &'a Check>) {
         for check in checks.into_iter().filter(|check| check.is_skipped()) {
             let skipped = self.0.entry(check.name.clone()).or_default();
-            let reason = check.detail.trim_start_matches("skipped: ");
             // Parallel runs end in any order, which must not change the output.
-            if skipped.runs == 0 || reason < skipped.reason.as_str() {
-                reason.clone_into(&mut skipped.reason);
+            if skipped.runs == 0 || check.detail < skipped.reason {
+                skipped.reason.clone_from(&check.detail);
             }
             skipped.runs += 1;
         }

@@ -6,14 +6,13 @@ use headcount_state::MemberId;
 
 use crate::checkers::{Finding, NodeId, Violations, text};
 use crate::ground_truth::{GroundTruth, Process};
-use crate::record::ObservedEvent;
-use crate::scenario::event_name::{EventName, WrittenRule};
-use crate::scenario::members_of;
+use crate::record::{EventKind, ObservedEvent};
+use crate::scenario::{EventRule, members_of};
 
 /// Counts the events of each process about each member, by rule.
 #[derive(Debug)]
 pub(crate) struct EventRules {
-    rules: Vec<WrittenRule>,
+    rules: Vec<EventRule>,
     /// Number of initial nodes. A rule applies to their first processes, if those run to the end.
     nodes: usize,
     /// Whether `at_most` applies to the other processes too.
@@ -22,14 +21,14 @@ pub(crate) struct EventRules {
 }
 
 impl EventRules {
-    pub(crate) fn new(rules: Vec<WrittenRule>, nodes: usize, counts_all: bool) -> EventRules {
+    pub(crate) fn new(rules: Vec<EventRule>, nodes: usize, counts_all: bool) -> EventRules {
         let counts = vec![BTreeMap::new(); rules.len()];
         EventRules { rules, nodes, counts_all, counts }
     }
 
-    pub(crate) fn observe(&mut self, event: &ObservedEvent, name: &'static str) {
+    pub(crate) fn observe(&mut self, event: &ObservedEvent) {
         for (rule, counts) in self.rules.iter().zip(&mut self.counts) {
-            if [EventName::Kind(event.kind), EventName::Name(name)].contains(&rule.kind) {
+            if [event.kind, event.kind.group()].contains(&rule.kind) {
                 let subject = rule.about.as_ref().and(event.subject);
                 *counts.entry((event.process, subject)).or_default() += 1;
             }
@@ -43,7 +42,7 @@ impl EventRules {
 
     fn check_rule(
         &self,
-        rule: &WrittenRule,
+        rule: &EventRule,
         counts: &BTreeMap<(usize, Option<MemberId>), u64>,
         truth: &GroundTruth,
         faulted: &[usize],
@@ -86,10 +85,7 @@ impl EventRules {
             }
         }
 
-        let name = match rule.kind {
-            EventName::Kind(kind) => format!("event_{kind:?}").to_lowercase(),
-            EventName::Name(name) => format!("event_{name}"),
-        };
+        let name = check_name(rule.kind);
         let mut check = wrong.share_check(&name, &expected(rule), pairs, rule.share);
         if pairs == 0 {
             check.detail += match rule.at_least {
@@ -113,7 +109,20 @@ impl EventRules {
     }
 }
 
-fn expected(rule: &WrittenRule) -> String {
+/// Scripts and `shrink --check` select a check by this name. Up to `NotReached`, it has no
+/// underscore between the words of a kind.
+fn check_name(kind: EventKind) -> String {
+    let mut name = "event".to_owned();
+    for (at, letter) in format!("{kind:?}").char_indices() {
+        if at == 0 || (letter.is_uppercase() && kind > EventKind::NotReached) {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}
+
+fn expected(rule: &EventRule) -> String {
     let (bound, last) = match (rule.at_least, rule.at_most) {
         (least, None) => ("at least".to_owned(), least),
         (least, Some(most)) if least == most => ("exactly".to_owned(), most),
@@ -144,21 +153,20 @@ mod tests {
     use super::*;
     use crate::ground_truth::Ending;
     use crate::ground_truth::fixture::{at, cluster};
-    use crate::record::EventKind;
     use crate::record::observed_event::fixture::event;
 
-    fn rule(about: Option<&str>, at_least: u64, at_most: Option<u64>) -> WrittenRule {
+    fn rule(about: Option<&str>, at_least: u64, at_most: Option<u64>) -> EventRule {
         let about = about.map(|label| vec![label.to_owned()]);
-        WrittenRule { kind: EventName::Kind(EventKind::Left), about, at_least, at_most, share: 1.0 }
+        EventRule { kind: EventKind::Left, about, at_least, at_most, share: 1.0 }
     }
 
-    fn check(rule: WrittenRule, seen: &[(usize, usize)]) -> Finding {
+    fn check(rule: EventRule, seen: &[(usize, usize)]) -> Finding {
         let mut truth = cluster(4);
         truth.ended(at(5), 3, Ending::Left);
         let mut events = EventRules::new(vec![rule], 4, false);
         for (observer, subject) in seen {
-            events.observe(&event(6, *observer, EventKind::Left, *subject), "left");
-            events.observe(&event(6, *observer, EventKind::Failed, *subject), "failed");
+            events.observe(&event(6, *observer, EventKind::Left, *subject));
+            events.observe(&event(6, *observer, EventKind::Failed, *subject));
         }
         events.finish(&truth, &[3]).remove(0)
     }
@@ -176,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_share_tolerates_a_few_wrong_observers() {
-        let most = WrittenRule { share: 0.6, ..rule(Some("n3"), 1, None) };
+        let most = EventRule { share: 0.6, ..rule(Some("n3"), 1, None) };
         assert!(check(most.clone(), &[(0, 3), (1, 3)]).pass);
         assert!(!check(most, &[(0, 3)]).pass);
     }
@@ -187,6 +195,19 @@ mod tests {
             check(rule(None, 2, Some(2)), &[(0, 1), (0, 2), (1, 0), (1, 0), (2, 3), (2, 3)]).pass
         );
         assert!(!check(rule(None, 0, Some(0)), &[(2, 3)]).pass);
+    }
+
+    #[test]
+    fn a_rule_for_a_group_counts_each_of_its_kinds() {
+        use EventKind::{BackingOff, Left, NameTaken, Other, Seed, SeedFailed, SeedJoined};
+        for (kind, count) in [(Seed, 2), (SeedFailed, 1), (Other, 2), (BackingOff, 1)] {
+            let rule = EventRule { kind, ..rule(None, count, Some(count)) };
+            let mut events = EventRules::new(vec![rule], 1, false);
+            for seen in [SeedJoined, SeedFailed, NameTaken, BackingOff, Left] {
+                events.observe(&event(1, 0, seen, 0));
+            }
+            assert!(events.finish(&cluster(1), &[])[0].pass, "{kind:?}");
+        }
     }
 
     #[test]

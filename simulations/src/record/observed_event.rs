@@ -70,7 +70,8 @@ pub enum EventKind {
     Reachable,
     /// The set of members that cannot reach a member changed.
     ReachabilityChanged,
-    /// An event that this version of the simulator does not know.
+    /// An event without a kind of its own. In a rule, also the kinds from
+    /// [`EventKind::NameTaken`] to [`EventKind::ParametersChanged`].
     Other,
     // The order of the variants affects trace hashes, so new kinds come last.
     /// No datagram passes between the observer and a member.
@@ -81,6 +82,24 @@ pub enum EventKind {
     LargeDatagramsLost,
     /// No member reaches the observer at its address.
     NotReached,
+    /// A new process has taken the name of a member.
+    NameTaken,
+    /// Several members went silent at once, so a partition is likely.
+    CutOff,
+    /// A second process tries to join under the name of a live member.
+    NameWanted,
+    /// The observer still hears a member that was declared failed.
+    StillHeard,
+    /// The observer's wall clock differs from those of its peers.
+    ClockDiffers,
+    /// Fast crash detection has wrongly declared the observer dead.
+    WillUsed,
+    /// The observer waits before it rejoins.
+    BackingOff,
+    /// The parameters of the cluster changed.
+    ParametersChanged,
+    /// Only in rules: both [`EventKind::SeedJoined`] and [`EventKind::SeedFailed`].
+    Seed,
 }
 
 impl EventKind {
@@ -119,8 +138,29 @@ impl EventKind {
             Event::Departed { .. } => EventKind::Departed,
             Event::NearlyFull { .. } => EventKind::NearlyFull,
             Event::QuorumChanged { .. } => EventKind::QuorumChanged,
+            Event::NameTaken { .. } => EventKind::NameTaken,
+            Event::CutOff { .. } => EventKind::CutOff,
+            Event::NameWanted { .. } => EventKind::NameWanted,
+            Event::StillHeard { .. } => EventKind::StillHeard,
+            Event::ClockDiffers { .. } => EventKind::ClockDiffers,
+            Event::WillUsed => EventKind::WillUsed,
+            Event::BackingOff { .. } => EventKind::BackingOff,
+            Event::ParametersChanged { .. } => EventKind::ParametersChanged,
             _ => EventKind::Other,
         }
+    }
+
+    /// The kind that also stands for this one in a rule, or else this kind itself.
+    pub(crate) fn group(self) -> EventKind {
+        match self {
+            EventKind::SeedJoined | EventKind::SeedFailed => EventKind::Seed,
+            _ if self.is_other() => EventKind::Other,
+            _ => self,
+        }
+    }
+
+    fn is_other(self) -> bool {
+        (EventKind::NameTaken..EventKind::Seed).contains(&self)
     }
 }
 
@@ -182,10 +222,10 @@ impl ObservedEvent {
         }
     }
 
-    /// Its bytes in the trace hash.
+    /// Its bytes in the trace hash. The recorded hashes do not tell the kinds of `Other` apart.
     pub(crate) fn bytes(&self) -> [u8; 29] {
         let mut bytes = [0; 29];
-        bytes[0] = self.kind as u8;
+        bytes[0] = if self.kind.is_other() { EventKind::Other } else { self.kind } as u8;
         bytes[1..9].copy_from_slice(&self.subject.map_or(0, MemberId::as_u64).to_le_bytes());
         let life = self.life.map_or((0, 0), |life| (life.generation, life.instance.as_u64()));
         bytes[9..17].copy_from_slice(&life.0.to_le_bytes());

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+use toml::Value;
 
 use crate::record::EventKind;
 use crate::scenario::write::is_default;
-use crate::util::duration;
+use crate::util::{duration, named};
 
 /// What is expected. Unset bounds are not checked. Some checks always run: datagram budget, frame
 /// size, no dead member announced, versions never fall.
@@ -81,7 +83,7 @@ impl Expect {
 #[serde(deny_unknown_fields)]
 pub struct EventRule {
     /// The event.
-    #[serde(deserialize_with = "crate::util::named::variant")]
+    #[serde(deserialize_with = "event_kind")]
     pub kind: EventKind,
     /// The subjects: node labels, or `faulted` for all nodes that a fault affected. Each pair of
     /// observer and subject counts separately. Left out: all events of the kind count together, per
@@ -100,8 +102,32 @@ pub struct EventRule {
     pub share: f64,
 }
 
-pub(super) fn all() -> f64 {
+fn all() -> f64 {
     1.0
+}
+
+fn event_kind<'de, D: Deserializer<'de>>(input: D) -> Result<EventKind, D::Error> {
+    let value = Value::deserialize(input)?;
+    let name = value.as_str().unwrap_or_default().replace([' ', '-'], "_");
+    match why_absent(&name) {
+        Some(why) => Err(D::Error::custom(format!("a simulation never emits `{name}`: {why}"))),
+        None => named::variant(value).map_err(|error| D::Error::custom(error.message())),
+    }
+}
+
+/// Why a simulation never emits this event.
+fn why_absent(name: &str) -> Option<&'static str> {
+    match name {
+        "snapshot" | "gap" => Some("it belongs to a program's subscription; remove the rule"),
+        "missing" | "removed" => Some(
+            "it comes from the node runtime, which is not simulated; use `failed` or `forgotten`",
+        ),
+        "doubt_changed" => {
+            Some("it comes from the node runtime, which is not simulated; use `isolated`")
+        }
+        "census" => Some("no simulated node asks for a census; use `converge_within`"),
+        _ => None,
+    }
 }
 
 /// How observers must show members at one moment.
@@ -169,4 +195,22 @@ pub struct MetricRule {
     /// Maximum. Default: none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub at_most: Option<f64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use headcount_swim::Event;
+
+    use super::*;
+
+    #[test]
+    fn every_event_has_a_kind_or_a_reason_for_its_absence() {
+        for name in Event::NAMES {
+            assert_eq!(
+                event_kind(Value::from(*name)).is_ok(),
+                why_absent(name).is_none(),
+                "{name}"
+            );
+        }
+    }
 }

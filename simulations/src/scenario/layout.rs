@@ -7,7 +7,6 @@ use headcount_swim::GossipMode;
 use serde::de::MapAccess;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::event_name::WrittenRule;
 use super::extended_table::FurtherKeys;
 use super::write::is_default;
 use super::written::Written;
@@ -95,20 +94,15 @@ struct ExpectTable {
     no_running_member_fails: bool,
     #[serde(skip_serializing_if = "is_default")]
     count_all_processes: bool,
-    #[serde(skip_serializing_if = "is_default")]
-    events: Vec<WrittenRule>,
-    /// Without event rules.
     #[serde(flatten)]
     rules: Expect,
 }
 
 impl FurtherKeys for ExpectTable {
-    const KEYS: &[&str] =
-        &["events", "no_running_member_fails", "count_all_processes", "no_alarms"];
+    const KEYS: &[&str] = &["no_running_member_fails", "count_all_processes", "no_alarms"];
 
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
         match key {
-            "events" => self.events = map.next_value()?,
             "no_running_member_fails" => self.no_running_member_fails = map.next_value()?,
             "count_all_processes" => self.count_all_processes = map.next_value()?,
             _ => self.no_alarms = map.next_value()?,
@@ -126,7 +120,6 @@ impl<'de> Deserialize<'de> for ExpectTable {
 
 impl From<ScenarioFile> for Scenario {
     fn from(file: ScenarioFile) -> Scenario {
-        let (events, other_events) = WrittenRule::split(file.expect.events);
         Scenario {
             name: file.name,
             description: file.description,
@@ -146,8 +139,7 @@ impl From<ScenarioFile> for Scenario {
             faults: file.faults,
             extra_faults: file.extra_faults,
             wills: file.wills,
-            expect: Expect { events, ..file.expect.rules },
-            other_events,
+            expect: file.expect.rules,
             no_running_member_fails: file.expect.no_running_member_fails,
             count_all_processes: file.expect.count_all_processes,
             no_alarms: file.expect.no_alarms,
@@ -161,7 +153,6 @@ impl From<ScenarioFile> for Scenario {
 
 impl From<Scenario> for ScenarioFile {
     fn from(scenario: Scenario) -> ScenarioFile {
-        let events = scenario.event_rules();
         let gossip = Some(scenario.gossip).filter(|mode| !is_default(mode));
         ScenarioFile {
             name: scenario.name,
@@ -182,8 +173,7 @@ impl From<Scenario> for ScenarioFile {
             extra_faults: scenario.extra_faults,
             wills: scenario.wills,
             expect: ExpectTable {
-                events,
-                rules: Expect { events: Vec::new(), ..scenario.expect },
+                rules: scenario.expect,
                 no_running_member_fails: scenario.no_running_member_fails,
                 count_all_processes: scenario.count_all_processes,
                 no_alarms: scenario.no_alarms,

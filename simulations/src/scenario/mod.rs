@@ -4,7 +4,6 @@ mod check;
 mod check_expect;
 mod check_extra;
 mod error;
-pub(crate) mod event_name;
 mod expect;
 mod extended_table;
 mod fault;
@@ -97,8 +96,6 @@ pub struct Scenario {
     pub(crate) no_running_member_fails: bool,
     /// Whether `at_most` of an event rule also applies to processes that start late or end.
     pub(crate) count_all_processes: bool,
-    /// The events that the rules of the kind `Other` name, in their order.
-    pub(crate) other_events: Vec<event_name::EventName>,
     /// The bug that it once found, if any.
     pub regression: Option<Regression>,
     pub(crate) file: Option<String>,
@@ -332,7 +329,6 @@ impl Scenario {
             no_alarms: false,
             no_running_member_fails: false,
             count_all_processes: false,
-            other_events: Vec::new(),
             engine: EngineSettings::default(),
             gossip: GossipMode::default(),
             network: NetworkSettings::default(),

@@ -97,7 +97,7 @@ impl Simulation {
                 if let Some(alarms) = &mut self.world.checkers.alarms {
                     alarms.observe(now, node, &event, running.engine.table().live_len());
                 }
-                self.world.checkers.events.observe(&observed, event.name());
+                self.world.checkers.events.observe(&observed);
                 self.record_event(observed);
                 if let Some(mirrors) = &mut self.world.checkers.mirrors {
                     mirrors.observe(node, &event);

@@ -114,7 +114,7 @@ mod tests {
             let scenario = Scenario::from_toml(text).unwrap();
             let alarms = Alarms::new(&scenario);
             let is_calm = !alarms.is_lossy && alarms.until > Time::ZERO;
-            assert_eq!(scenario.no_alarms, is_calm, "{name}");
+            assert_eq!(scenario.expect.no_alarms, is_calm, "{name}");
         }
     }
 

@@ -51,6 +51,15 @@ pub struct Expect {
     /// Bounds of measurements.
     #[serde(skip_serializing_if = "is_default")]
     pub metrics: Vec<MetricRule>,
+    /// No running member is declared failed, even if a fault excuses it. Default false.
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_running_member_fails: bool,
+    /// `at_most` of an event rule also applies to processes that start late or end. Default false.
+    #[serde(skip_serializing_if = "is_default")]
+    pub count_all_processes: bool,
+    /// No node raises an alarm before the first fault. Default false.
+    #[serde(skip_serializing_if = "is_default")]
+    pub no_alarms: bool,
 }
 
 impl Default for Expect {
@@ -67,6 +76,9 @@ impl Default for Expect {
             events: Vec::new(),
             statuses: Vec::new(),
             metrics: Vec::new(),
+            no_running_member_fails: false,
+            count_all_processes: false,
+            no_alarms: false,
         }
     }
 }

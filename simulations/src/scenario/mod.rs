@@ -5,11 +5,9 @@ mod check_expect;
 mod check_extra;
 mod error;
 mod expect;
-mod extended_table;
 mod fault;
 mod hint;
 mod labels;
-mod layout;
 mod read;
 mod regression;
 mod settings;
@@ -25,7 +23,7 @@ use headcount_wire::ClusterId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::network::Latency;
-use crate::util::{duration, named};
+use crate::util::{duration, named, table};
 
 pub use error::ScenarioError;
 pub use expect::{EventRule, Expect, MetricRule, Shown, StatusRule};
@@ -45,62 +43,74 @@ use write::is_default;
 /// A test of a whole cluster, read from a TOML file or built in Rust. `docs/simulation.md`
 /// describes every field.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
-#[serde(from = "layout::ScenarioFile", into = "layout::ScenarioFile")]
+#[serde(deny_unknown_fields)]
 pub struct Scenario {
     /// Its name; the name of its file without the extension.
     pub name: String,
     /// What it tests.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub description: String,
     /// How long a run takes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "crate::util::named::variant")]
     pub class: Class,
     /// Number of initial nodes: `n0`, `n1`, ... 1 to 1,000,000.
     pub nodes: usize,
     /// Virtual time of a run.
+    #[serde(with = "duration")]
     pub duration: Duration,
     /// Why it is expected to fail, if it is. Then a run that passes is an error.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub expected_to_fail: Option<String>,
     /// Whether datagrams are encrypted. Simulated streams are never encrypted.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub sealed: bool,
     /// Enables leader election with this lease. The first five nodes are candidates, and the first
     /// three are voters.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
     /// Whether the run checks the completeness that the detector `observers` promises for up to 100
     /// members.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub completeness: bool,
     /// How far the probe schedule has advanced when a process starts. By default it follows from
     /// the seed.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub(crate) probe_phase: Option<Duration>,
     /// When the earlier faults have settled. Convergence is judged then too, and the detection time
     /// only afterwards.
+    #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub(crate) calm_from: Option<Duration>,
     /// Settings of the engines.
+    #[serde(default, deserialize_with = "table::deserialize", skip_serializing_if = "is_default")]
     pub engine: EngineSettings,
-    /// What the nodes gossip. In a file, this is `engine.gossip`.
-    pub gossip: GossipMode,
     /// The network between the nodes.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub network: NetworkSettings,
     /// How the nodes start.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub start: Start,
     /// The faults, in any order.
+    #[serde(default, deserialize_with = "fault::read::list", skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
     /// The faults of the kinds that [`Fault`] lacks, in any order.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub extra_faults: Vec<ExtraFault>,
     /// Settings of fast crash detection.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub wills: WillSettings,
     /// What is expected.
+    #[serde(default, deserialize_with = "table::deserialize", skip_serializing_if = "is_default")]
     pub expect: Expect,
-    /// Whether the run checks that no node raises an alarm before the first fault. In a file, this
-    /// is `expect.no_alarms`.
-    pub(crate) no_alarms: bool,
-    /// Whether a failure of a running member fails the run even if a fault excuses it.
-    pub(crate) no_running_member_fails: bool,
-    /// Whether `at_most` of an event rule also applies to processes that start late or end.
-    pub(crate) count_all_processes: bool,
     /// The bug that it once found, if any.
+    #[serde(default, skip_serializing_if = "is_default")]
     pub regression: Option<Regression>,
+    #[serde(skip)]
     pub(crate) file: Option<String>,
     /// Changes by [`Scenario::with_settings`].
+    #[serde(skip)]
     pub(crate) settings: Vec<String>,
+    #[serde(skip)]
     pub(crate) written: written::Written,
 }
 
@@ -184,6 +194,9 @@ pub struct EngineSettings {
     pub checks: Option<bool>,
     /// Whether claims and tables spread as in memberlist, to compare with the papers.
     pub spreads_as_memberlist: Option<bool>,
+    /// What the nodes gossip: `"changes"` or `"tables"`.
+    #[serde(with = "gossip", skip_serializing_if = "is_default")]
+    pub gossip: Option<GossipMode>,
 }
 
 /// Serializes a setting that has a few named values.
@@ -252,6 +265,7 @@ impl EngineSettings {
         set(&mut config.limits.tombstone_ttl, self.tombstone_ttl);
         set(&mut config.exchange_interval, self.exchange_interval);
         set(&mut config.checks, self.checks);
+        set(&mut config.gossip, self.gossip);
         if self.spreads_as_memberlist == Some(true) {
             config.memberlist_retransmit = Some(self.retransmit.unwrap_or(4));
         }
@@ -326,11 +340,7 @@ impl Scenario {
             completeness: false,
             probe_phase: None,
             calm_from: None,
-            no_alarms: false,
-            no_running_member_fails: false,
-            count_all_processes: false,
             engine: EngineSettings::default(),
-            gossip: GossipMode::default(),
             network: NetworkSettings::default(),
             start: Start::default(),
             faults: Vec::new(),

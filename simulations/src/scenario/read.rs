@@ -239,6 +239,11 @@ events = [{ kind = "failed", about = ["n5"], at_least = 1 }]
     #[test]
     fn an_error_names_the_line_the_field_and_what_to_change() {
         for (replace, by, expected) in [
+            (
+                "nodes = 6",
+                "nodes = 6\nengine = ['swim']",
+                "line 4: engine: this list is not valid here; for example, write engine = { detection_time = \"5s\" }",
+            ),
             ("nodes = 6", "nodes = 0", "line 3: nodes: 0 is out of range; use 1 to 1000000"),
             (
                 "until = \"20s\"",

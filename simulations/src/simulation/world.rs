@@ -49,7 +49,6 @@ impl World {
     /// A world at time zero, without hosts.
     pub(crate) fn new(scenario: &Scenario, seed: u64) -> World {
         let mut config = scenario.engine.config();
-        config.gossip = scenario.gossip;
         if scenario.sealed {
             let budget = config.datagram_budget.saturating_sub(SEAL_BYTES_MAX);
             config.datagram_budget = budget.max(MIN_BUDGET);

@@ -127,7 +127,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         settings::vary(&mut scenario, seed);
     }
 
-    scenario.no_alarms = scenario.network.loss == 0.0;
+    scenario.expect.no_alarms = scenario.network.loss == 0.0;
     scenario.completeness = scenario.promises_completeness();
     let electorate = generator.below(5);
     // A node that finds nobody has no majority.
@@ -156,7 +156,7 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
 
     // A limited link has the rate and the queue for the default mode without encryption.
     if nodes <= SMALL_MAX && !bandwidth::is_drawn_by(seed) {
-        scenario.gossip = generator.one_of(&[(2, GossipMode::Changes), (1, GossipMode::Tables)]);
+        scenario.engine.gossip = generator.one_of(&[(2, None), (1, Some(GossipMode::Tables))]);
         scenario.sealed = generator.below(3) == 0;
     }
     Ok(scenario)
@@ -341,7 +341,8 @@ mod tests {
         let kinds: BTreeSet<&str> = extra_faults.map(|fault| fault.kind.as_str()).collect();
         assert_eq!(kinds.len(), 8, "{kinds:?}");
         let large = drawn.iter().filter(|scenario| scenario.nodes > 33).count();
-        let modes = drawn.iter().map(|scenario| (scenario.gossip.as_str(), scenario.sealed));
+        let modes =
+            drawn.iter().map(|scenario| (scenario.engine.gossip.is_some(), scenario.sealed));
         assert_eq!(BTreeSet::from_iter(modes).len(), 4);
         let timed = drawn.iter().filter(|scenario| scenario.expect.detect_within.is_some()).count();
         assert!(timed >= 300, "{timed}");

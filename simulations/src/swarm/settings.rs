@@ -84,7 +84,7 @@ mod tests {
         let mut drawn = BTreeSet::new();
         let mut all = BTreeSet::new();
         for scenario in (0..300).map(|seed| crate::swarm::draw(seed).unwrap()) {
-            let config = Config { gossip: scenario.gossip, ..scenario.engine.config() };
+            let config = scenario.engine.config();
             // An interval that only follows the period is not drawn.
             let usual = Config {
                 period: Config::new(config.cluster).period,

@@ -7,6 +7,7 @@ pub(crate) mod id_map;
 pub(crate) mod named;
 pub(crate) mod pair_map;
 pub(crate) mod random;
+pub(crate) mod table;
 
 /// The values in ascending order.
 pub(crate) fn sorted(values: impl IntoIterator<Item = f64>) -> Vec<f64> {

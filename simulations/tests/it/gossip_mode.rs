@@ -10,10 +10,10 @@ const TEXT: &str =
 fn the_mode_survives_settings_shrinking_and_writing() {
     let changed =
         Scenario::from_toml(TEXT).unwrap().with_settings(&["nodes=5".to_owned()]).unwrap();
-    assert_eq!((changed.gossip, changed.engine.copies), (GossipMode::Tables, Some(2)));
+    assert_eq!((changed.engine.gossip, changed.engine.copies), (Some(GossipMode::Tables), Some(2)));
     let shrunk = shrink(&changed, 1, Limits::default(), |_, _| true, |_| {}).unwrap().scenario;
     let read = Scenario::from_toml(&shrunk.to_toml().unwrap()).unwrap();
-    assert_eq!((read.gossip, read.engine.copies), (GossipMode::Tables, None));
+    assert_eq!((read.engine.gossip, read.engine.copies), (Some(GossipMode::Tables), None));
 }
 
 #[test]

@@ -64,7 +64,7 @@ pub struct Report {
     /// | `calm_bytes_per_node_s`, `idle_*` | the mean in the last 10 s; the time and rates of `idle_within` |
     /// | `views_judged`, `views_excused` | the running members whose views are compared at the end, and the other running members |
     /// | `fault_traffic`, `fault_probes` | the rate of datagrams per process during faults of ten periods or more (if there is none, for ten periods after each fault), divided by the idle rate; the same without gossip |
-    /// | `faults_fired`, `fault_N_*`, `extra_fault_N_*` | the faults that took effect; the nodes and messages that fault N affected |
+    /// | `faults_fired`, `fault_N_*` | the faults that took effect; the nodes and messages that `faults[N]` affected |
     /// | `failures_proven`, `failures_checked` | failures found by fast crash detection; doubtful failures that were verified |
     /// | `peak_*` (others) | the most entries that a bounded table or queue of any node held |
     /// | `keys_*` | the delay and the cost of writes |

@@ -21,7 +21,8 @@ pub(super) struct DirectedFaults {
 impl DirectedFaults {
     pub(super) fn new(scenario: &Scenario) -> DirectedFaults {
         let mut of_nodes = vec![Site::new(); scenario.most_nodes()];
-        let numbered = (scenario.faults.len()..).zip(&scenario.extra_faults);
+        let numbered =
+            (0..).zip(&scenario.faults).filter_map(|(at, it)| Some((at, it.as_extra()?)));
         for (number, fault) in numbered.filter(|(_, fault)| fault.kind.is_directed()) {
             let members = |labels: &Vec<String>| {
                 BTreeSet::from_iter(labels.iter().flat_map(|label| members_of(label)))

@@ -76,21 +76,19 @@ impl FaultTraffic {
         let end = scenario.calm_from.unwrap_or(scenario.duration);
         let window = config.period * PERIODS;
 
-        let faults = scenario
-            .faults
-            .iter()
-            .filter(|fault| fault.at() < end && !matches!(fault, Fault::Write(_)));
+        let faults = scenario.faults.iter().filter(|fault| match fault {
+            Fault::Write(_) => false,
+            Fault::Extra(it) => {
+                (it.kind.is_firewall() || it.kind.is_directed()) && !it.is_topology()
+            }
+            _ => true,
+        });
+        let faults = faults.filter(|fault| fault.at() < end);
         let span = |fault: &Fault| {
             let otherwise = if fault.affects_messages() { end } else { fault.at() };
             fault.at()..fault.until().unwrap_or(otherwise).min(end)
         };
         let mut spans: Vec<Range<Duration>> = faults.map(span).collect();
-        let extra = scenario
-            .extra_faults
-            .iter()
-            .filter(|fault| fault.kind.is_firewall() || fault.kind.is_directed())
-            .filter(|fault| !fault.is_topology());
-        spans.extend(extra.map(|fault| fault.at..fault.until.unwrap_or(end)));
 
         // The end of the run is calm if the faults are long over. Otherwise the time before them
         // is.

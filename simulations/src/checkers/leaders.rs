@@ -33,7 +33,7 @@ pub(crate) struct Leaders {
 
 impl Leaders {
     pub(crate) fn new(scenario: &Scenario) -> Leaders {
-        let ends = scenario.fault_times().map(|(at, until)| until.unwrap_or(at));
+        let ends = scenario.faults.iter().map(|fault| fault.until().unwrap_or(fault.at()));
         let calm = ends.max().unwrap_or_default();
         Leaders {
             vacancy_max: scenario.lease.unwrap_or_default() * 2 + ELECTION,

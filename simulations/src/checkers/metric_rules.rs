@@ -2,16 +2,20 @@
 
 use crate::checkers::wording::three_digits;
 use crate::checkers::{Finding, Metrics};
-use crate::scenario::MetricRule;
+use crate::scenario::{MetricRule, Scenario};
 
 /// One check per rule. A missing metric fails.
-pub(crate) fn check_rules(rules: &[MetricRule], metrics: &Metrics) -> Vec<Finding> {
-    rules.iter().map(|rule| check_rule(rule, metrics)).collect()
+pub(crate) fn check_rules(scenario: &Scenario, metrics: &Metrics) -> Vec<Finding> {
+    let check = |rule: &MetricRule| {
+        let metric = scenario.extra_fault_metric(&rule.name);
+        check_rule(rule, metric.as_ref().unwrap_or(&rule.name), metrics)
+    };
+    scenario.expect.metrics.iter().map(check).collect()
 }
 
-fn check_rule(rule: &MetricRule, metrics: &Metrics) -> Finding {
+fn check_rule(rule: &MetricRule, metric: &str, metrics: &Metrics) -> Finding {
     let check = format!("metric_{}", rule.name);
-    let Some(value) = metrics.get(&rule.name) else {
+    let Some(value) = metrics.get(metric) else {
         let known: Vec<&str> = metrics.keys().map(String::as_str).collect();
         let detail = format!("this run has no such metric; it has {}", known.join(", "));
         return Finding::new(&check, false, detail);
@@ -40,7 +44,7 @@ mod tests {
     fn passes(name: &str, at_least: Option<f64>, at_most: Option<f64>) -> bool {
         let metrics = Metrics::from([("probes".to_owned(), 7.0)]);
         let rule = MetricRule { name: name.to_owned(), at_least, at_most };
-        check_rules(&[rule], &metrics)[0].pass
+        check_rule(&rule, name, &metrics).pass
     }
 
     #[test]
@@ -58,7 +62,7 @@ mod tests {
         {
             let rule =
                 MetricRule { name: "took_s".to_owned(), at_least: None, at_most: Some(most) };
-            assert_eq!(check_rule(&rule, &metrics).detail.unnamed(), detail);
+            assert_eq!(check_rule(&rule, "took_s", &metrics).detail.unnamed(), detail);
         }
     }
 

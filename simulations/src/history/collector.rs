@@ -43,14 +43,12 @@ enum Course {
 
 impl Course {
     fn of(scenario: &Scenario, number: usize) -> Course {
-        if let Some((_, fault)) = scenario.numbered_extra_fault(number) {
-            return match fault.kind {
+        match scenario.faults.get(number) {
+            Some(Fault::Extra(fault)) => match fault.kind {
                 ExtraFaultKind::RollingDeploy => Course::Steps,
                 ExtraFaultKind::AddressChange => Course::Moment,
                 _ => Course::Lasting,
-            };
-        }
-        match scenario.faults.get(number) {
+            },
             Some(Fault::Write(_) | Fault::Seeds(_)) | None => Course::Background,
             Some(
                 Fault::Crash { .. }
@@ -152,7 +150,7 @@ impl Collector {
         self.episodes[episode].sides = sides;
 
         let at = self.episodes[episode].at;
-        let end = scenario.fault_times().nth(number).and_then(|(_, until)| until);
+        let end = scenario.faults.get(number).and_then(Fault::until);
         let course = Course::of(scenario, number);
         let until = match course {
             Course::Steps | Course::Background => return,

@@ -29,7 +29,7 @@ pub(crate) struct History {
 pub(crate) enum Origin {
     /// The first nodes start.
     Start,
-    /// The fault with this number begins. Extra faults are numbered after the others.
+    /// The fault with this number begins.
     Fault(usize),
     /// The fault with this number ends.
     FaultEnd(usize),

@@ -5,7 +5,6 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::record::message::Message;
-use crate::scenario::{Scenario, list_of};
 
 /// One entry of a trace. Serialized, its fields are those of `headcount sim replay --json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -129,21 +128,6 @@ pub enum EntryKind {
     },
 }
 
-impl Entry {
-    /// Like `to_string`, but numbers a fault as the file and the settings of `scenario` do.
-    #[doc(hidden)]
-    pub fn describe(&self, scenario: &Scenario) -> String {
-        let text = self.to_string();
-        match self.what {
-            EntryKind::FaultBegins { fault, kind, .. } | EntryKind::FaultEnds { fault, kind } => {
-                let list = list_of(kind);
-                text.replacen(&format!("{list}[{fault}]"), &scenario.fault_path(list, fault), 1)
-            }
-            _ => text,
-        }
-    }
-}
-
 impl fmt::Display for Entry {
     /// One line, and one more for each claim in the message.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -208,14 +192,14 @@ impl fmt::Display for EntryKind {
             EntryKind::Started => write!(f, "** starts"),
             EntryKind::Stopped { how } => write!(f, "** {how}"),
             EntryKind::FaultBegins { fault, kind, nodes } => {
-                write!(f, "## {}[{fault}], {kind}, begins", list_of(kind))?;
+                write!(f, "## faults[{fault}], {kind}, begins")?;
                 if !nodes.is_empty() {
                     write!(f, ": {}", nodes.join(" "))?;
                 }
                 Ok(())
             }
             EntryKind::FaultEnds { fault, kind } => {
-                write!(f, "## {}[{fault}], {kind}, ends", list_of(kind))
+                write!(f, "## faults[{fault}], {kind}, ends")
             }
         }
     }

@@ -108,9 +108,6 @@ impl Scenario {
         for (i, fault) in self.faults.iter().enumerate() {
             self.validate_fault(i, fault)?;
         }
-        for (i, fault) in self.extra_faults.iter().enumerate() {
-            self.validate_extra_fault(i, fault)?;
-        }
         self.validate_hang_ups()?;
         self.validate_expect()
     }
@@ -146,10 +143,13 @@ impl Scenario {
             let problem = "affects no node; name nodes, or set `random`".to_owned();
             return Err(wrong("nodes", problem));
         }
-        validate_values(fault, &path)
+        match fault {
+            Fault::Extra(fault) => self.validate_extra_fault(fault, &path),
+            _ => validate_values(fault, &path),
+        }
     }
 
-    pub(super) fn validate_times(
+    fn validate_times(
         &self,
         at: Duration,
         until: Option<Duration>,

@@ -2,27 +2,18 @@
 
 use std::time::Duration;
 
-use super::check::{LONGEST, PathStep, SHORTEST, Wrong, within, within_time};
+use super::check::{FieldPath, LONGEST, SHORTEST, Wrong, within, within_time};
 use super::{ExtraFault, ExtraFaultKind, Scenario, members_of};
 use crate::util::duration::show;
 
 impl Scenario {
-    pub(super) fn validate_extra_fault(&self, i: usize, fault: &ExtraFault) -> Result<(), Wrong> {
-        let path =
-            |field| vec![PathStep::Key("extra_faults"), PathStep::Item(i), PathStep::Key(field)];
+    pub(super) fn validate_extra_fault(
+        &self,
+        fault: &ExtraFault,
+        path: &impl Fn(&'static str) -> FieldPath,
+    ) -> Result<(), Wrong> {
         let wrong = |field, problem| Wrong { path: path(field), problem };
         let kind = fault.kind.as_str().trim_start_matches("link_");
-
-        self.validate_times(fault.at, fault.until, &path)?;
-        for (field, labels) in [
-            ("nodes", Some(&fault.nodes)),
-            ("from", fault.from.as_ref()),
-            ("to", fault.to.as_ref()),
-        ] {
-            for label in labels.into_iter().flatten() {
-                self.validate_label(label).map_err(|problem| wrong(field, problem))?;
-            }
-        }
 
         if let Some((field, ..)) = fields(fault).find(|(_, is_set, applies)| *is_set && !applies) {
             let taken = Vec::from_iter(

@@ -27,7 +27,6 @@ use crate::util::{duration, named, table};
 
 pub use error::ScenarioError;
 pub use expect::{EventRule, Expect, MetricRule, Shown, StatusRule};
-pub(crate) use fault::list_of;
 pub use fault::{
     BlockFault, ChurnFault, ClockFault, DelayFault, Direction, ExtraFault, ExtraFaultKind, Fault,
     FreezeFault, FrozenTimers, GilbertFault, LatencyFault, MtuFault, PartitionFault, Protocol,
@@ -90,12 +89,9 @@ pub struct Scenario {
     /// How the nodes start.
     #[serde(default, skip_serializing_if = "is_default")]
     pub start: Start,
-    /// The faults, in any order.
-    #[serde(default, deserialize_with = "fault::read::list", skip_serializing_if = "is_default")]
+    /// The faults. Those that begin at the same time are applied in this order.
+    #[serde(default, alias = "extra_faults", skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
-    /// The faults of the kinds that [`Fault`] lacks, in any order.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub extra_faults: Vec<ExtraFault>,
     /// Settings of fast crash detection.
     #[serde(default, skip_serializing_if = "is_default")]
     pub wills: WillSettings,
@@ -344,7 +340,6 @@ impl Scenario {
             network: NetworkSettings::default(),
             start: Start::default(),
             faults: Vec::new(),
-            extra_faults: Vec::new(),
             wills: WillSettings::default(),
             expect: Expect::default(),
             regression: None,
@@ -360,10 +355,9 @@ impl Scenario {
         self
     }
 
-    /// Adds a fault of a kind that [`Fault`] lacks.
-    pub fn extra_fault(mut self, fault: ExtraFault) -> Scenario {
-        self.extra_faults.push(fault);
-        self
+    /// Adds a [`Fault::Extra`].
+    pub fn extra_fault(self, fault: ExtraFault) -> Scenario {
+        self.fault(Fault::Extra(fault))
     }
 
     /// Sets the settings of the engines.
@@ -408,25 +402,12 @@ impl Scenario {
         format!("headcount sim run {file} --seed {seed}{settings}")
     }
 
-    /// When each fault begins and ends, by its number. A run numbers the extra faults after the
-    /// others.
-    pub(crate) fn fault_times(&self) -> impl Iterator<Item = (Duration, Option<Duration>)> {
-        let times = self.faults.iter().map(|fault| (fault.at(), fault.until()));
-        times.chain(self.extra_faults.iter().map(|fault| (fault.at, fault.until)))
-    }
-
     /// When the first fault begins. The latency between sites counts only if there is no other
     /// fault.
     pub(crate) fn first_fault(&self) -> Option<Duration> {
-        let extra = self.extra_faults.iter().filter(|fault| !fault.is_topology());
-        let starts = self.faults.iter().map(Fault::at).chain(extra.map(|fault| fault.at));
-        starts.min().or_else(|| self.extra_faults.first().map(|fault| fault.at))
-    }
-
-    /// The extra fault with this number in a run, and its index in `extra_faults`.
-    pub(crate) fn numbered_extra_fault(&self, number: usize) -> Option<(usize, &ExtraFault)> {
-        let index = number.checked_sub(self.faults.len())?;
-        Some((index, self.extra_faults.get(index)?))
+        let is_topology = |fault: &&Fault| fault.as_extra().is_some_and(ExtraFault::is_topology);
+        let starts = self.faults.iter().filter(|fault| !is_topology(fault)).map(Fault::at);
+        starts.min().or_else(|| self.faults.first().map(Fault::at))
     }
 
     /// Whether any node writes keys.

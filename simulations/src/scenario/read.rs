@@ -11,6 +11,7 @@ use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
 use crate::scenario::check::{PathStep, show_path};
+use crate::scenario::written::SECOND_LIST;
 use crate::scenario::{Scenario, ScenarioError, fault, hint};
 
 /// Largest scenario file. Parsing can take a hundred times as much memory.
@@ -107,17 +108,18 @@ fn check_openers(text: &str) -> Result<(), ScenarioError> {
 /// The error of the first fault that cannot be read, if there is one.
 fn invalid_fault(text: &str) -> Option<ScenarioError> {
     let root: toml::Table = text.parse().ok()?;
-    let mut faults = root.get("faults")?.as_array()?.iter().enumerate();
-    let (index, (key, problem)) =
-        faults.find_map(|(index, it)| Some((index, fault::read::problem(it.as_table()?)?)))?;
+    let (list, index, (key, problem)) = ["faults", SECOND_LIST].into_iter().find_map(|list| {
+        let mut faults = root.get(list)?.as_array()?.iter().enumerate();
+        faults.find_map(|(index, it)| Some((list, index, fault::read::problem(it.as_table()?)?)))
+    })?;
     // Two trees of a large file would take too much memory.
     let key = key.map(str::to_owned);
     drop(root);
     let spanned = DeTable::parse(text).ok()?;
-    let table = spanned.get_ref().get("faults")?.get_ref().as_array()?.get(index)?;
+    let table = spanned.get_ref().get(list)?.get_ref().as_array()?.get(index)?;
     let value =
         key.as_deref().and_then(|key| table.get_ref().as_table()?.get(key)).unwrap_or(table);
-    let field = format!("faults[{index}]{}", key.map_or(String::new(), |key| format!(".{key}")));
+    let field = format!("{list}[{index}]{}", key.map_or(String::new(), |key| format!(".{key}")));
     let problem = hint::with_example(&field, &problem);
     Some(ScenarioError {
         file: None,

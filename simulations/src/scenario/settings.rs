@@ -2,6 +2,7 @@
 
 use toml::{Table, Value};
 
+use crate::scenario::written::SECOND_LIST;
 use crate::scenario::{Scenario, ScenarioError, hint};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,12 +41,19 @@ impl Scenario {
             return Err(wrong("", problem));
         };
         let path = path.trim();
-        let steps = steps(path).ok_or_else(|| {
+        let mut steps = steps(path).ok_or_else(|| {
             let problem = "is not a path; write keys with dots between them, as in faults[0].at";
             wrong(path, problem.to_owned())
         })?;
         let mut table = self.to_table()?;
         self.written.restore(&mut table);
+        // Results number the faults through both lists.
+        if let [Step::Key(list), Step::Item(number), ..] = &mut steps[..]
+            && list == "faults"
+            && let Some(index) = self.written.second_index(*number)
+        {
+            (*list, *number) = (SECOND_LIST.to_owned(), index);
+        }
         set(&mut table, &steps, parse_value(value.trim()))
             .map_err(|problem| wrong(path, problem))?;
         let mut changed = self

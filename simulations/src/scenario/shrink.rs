@@ -5,7 +5,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use crate::scenario::labels::{Label, parse};
-use crate::scenario::{Scenario, ScenarioError};
+use crate::scenario::{Fault, Scenario, ScenarioError};
 use crate::util::duration;
 
 /// Limits of the search.
@@ -67,8 +67,7 @@ pub fn shrink(
         | search.shorter()
         | search.sooner()
         | search.fewer_nodes()
-        | search.fewer_faults("faults")
-        | search.fewer_faults("extra_faults")
+        | search.fewer_faults()
         | search.fewer_settings()
         | search.smaller_faults()
     {}
@@ -142,7 +141,7 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
     /// Moves everything towards the start, to shorten the wait for the first fault.
     fn sooner(&mut self) -> bool {
         let first = |search: &Self| {
-            let moments = search.best.scenario.fault_times().map(|(at, _)| at);
+            let moments = search.best.scenario.faults.iter().map(Fault::at);
             moments.min().map_or(0, |first| first.as_secs())
         };
         self.smaller(first, |search, to| {
@@ -160,9 +159,8 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
     }
 
     /// Removes faults: half of them, a quarter of them, and so on to single ones.
-    fn fewer_faults(&mut self, list: &str) -> bool {
-        let len =
-            |search: &Self| search.table.get(list).and_then(Value::as_array).map_or(0, Vec::len);
+    fn fewer_faults(&mut self) -> bool {
+        let len = |search: &Self| search.best.scenario.faults.len();
         let mut worked = false;
         let mut chunk = len(self);
         while chunk > 0 {
@@ -170,11 +168,11 @@ impl<F: FnMut(&Scenario, u64) -> bool, P: FnMut(&Attempt<'_>)> Search<F, P> {
             while first < len(self) {
                 let past = (first + chunk).min(len(self));
                 let words = match past - first {
-                    1 => format!("without {list}[{first}]"),
-                    _ => format!("without {list}[{first}] to {list}[{}]", past - 1),
+                    1 => format!("without faults[{first}]"),
+                    _ => format!("without faults[{first}] to faults[{}]", past - 1),
                 };
                 let removed = self.attempt(&words, |table| {
-                    let faults = table.get_mut(list)?.as_array_mut()?;
+                    let faults = table.get_mut("faults")?.as_array_mut()?;
                     faults.drain(first..past);
                     Some(())
                 });
@@ -293,8 +291,7 @@ fn cut_off(table: &mut Table, end: Duration) -> Option<()> {
         table.insert("calm_from".to_owned(), shown());
     }
     let mut last = Duration::ZERO;
-    for list in ["faults", "extra_faults"] {
-        let Some(faults) = table.get_mut(list).and_then(Value::as_array_mut) else { continue };
+    if let Some(faults) = table.get_mut("faults").and_then(Value::as_array_mut) {
         faults.retain(|fault| moment(fault, "at").is_some_and(|at| at < end));
         for fault in faults {
             if moment(fault, "until").is_some_and(|until| until > end) {
@@ -324,7 +321,6 @@ fn shift(table: &mut Table, by: Duration) -> Option<()> {
         }
     };
     in_list(table.get_mut("faults"));
-    in_list(table.get_mut("extra_faults"));
     in_list(table.get_mut("expect").and_then(|expect| expect.get_mut("statuses")));
     Some(())
 }
@@ -337,7 +333,7 @@ fn renumber(table: &mut Table, nodes: u64) -> Option<()> {
         joined => (joined - before + nodes) as usize,
     };
     table.insert("nodes".to_owned(), Value::Integer(i64::try_from(nodes).ok()?));
-    for part in ["engine", "faults", "extra_faults", "expect"] {
+    for part in ["engine", "faults", "expect"] {
         table.get_mut(part).into_iter().for_each(|value| relabel(value, &number));
     }
     let start = table.get_mut("start").and_then(Value::as_table_mut);
@@ -367,7 +363,7 @@ fn range(first: usize, last: usize) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{EngineSettings, Expect, Fault, PartitionFault, RateFault, Targets};
+    use crate::{EngineSettings, Expect, PartitionFault, RateFault, Targets};
 
     const SEC: Duration = Duration::from_secs(1);
 

@@ -44,7 +44,7 @@ mod tests {
             .fault(Fault::partition(2 * SEC, 3 * SEC, &[&["n0"], &["n1-n2"]]))
             .extra_fault(ExtraFault::new(ExtraFaultKind::Sidecar, SEC, Targets::nodes(&["n2"])))
             .expect(Expect { no_false_failures: false, ..Expect::default() });
-        assert_eq!(built.extra_faults.len(), 1);
+        assert_eq!(built.faults.len(), 3);
         assert_eq!(Scenario::from_toml(&built.to_toml().unwrap()), Ok(built));
     }
 }

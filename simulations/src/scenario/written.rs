@@ -1,23 +1,24 @@
-//! How a scenario was written, so that errors and settings refer to the file and not to the Rust
-//! types.
+//! How a scenario was written, so that errors and settings refer to the file.
 //!
-//! A file may list all kinds of faults under `[[faults]]`. Those that [`Fault`](super::Fault) lacks
-//! move to the end of `extra_faults` when the file is read.
+//! A file may have a second list of faults, `extra_faults`, which is appended to `faults`.
+
+use std::ops::Range;
 
 use serde::Deserialize;
-use toml::de::{DeArray, DeTable, DeValue, Deserializer, Error, ValueDeserializer};
+use toml::de::{DeTable, Deserializer, Error, ValueDeserializer};
 use toml::{Table, Value};
 
-use crate::scenario::check::{PathStep, Wrong, show_path};
-use crate::scenario::fault::read::is_extra;
-use crate::scenario::{ExtraFault, Scenario};
+use crate::scenario::check::{PathStep, Wrong};
+use crate::scenario::{Fault, Scenario};
+
+pub(super) const SECOND_LIST: &str = "extra_faults";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Written {
     /// The number of nodes before the first setting was applied.
     pub(super) nodes: Option<usize>,
-    /// The positions in `[[faults]]` of the faults that have moved, in ascending order.
-    moved: Vec<usize>,
+    /// The numbers of the faults that come from the second list.
+    appended: Range<usize>,
 }
 
 /// Two spellings of one scenario are equal.
@@ -28,33 +29,19 @@ impl PartialEq for Written {
 }
 
 impl Written {
-    /// Separates the faults that stay from those that move.
-    fn split<T>(
-        &mut self,
-        faults: impl IntoIterator<Item = T>,
-        moves: fn(&T) -> Option<bool>,
-    ) -> (Vec<T>, Vec<T>) {
-        let (mut staying, mut moving) = (Vec::new(), Vec::new());
-        for (position, fault) in faults.into_iter().enumerate() {
-            if moves(&fault) == Some(true) {
-                self.moved.push(position);
-                moving.push(fault);
-            } else {
-                staying.push(fault);
-            }
+    /// Gives a serialized scenario its second list back.
+    pub(super) fn restore(&self, table: &mut Table) {
+        if let Some(Value::Array(faults)) = table.get_mut("faults")
+            && !self.appended.is_empty()
+        {
+            let second = faults.split_off(self.appended.start.min(faults.len()));
+            table.insert(SECOND_LIST.to_owned(), second.into());
         }
-        (staying, moving)
     }
 
-    /// Moves the faults of a serialized scenario back to where they were written.
-    pub(super) fn restore(&self, table: &mut Table) {
-        let Some(Value::Array(extra)) = table.get_mut("extra_faults") else { return };
-        let moved = extra.split_off(extra.len().saturating_sub(self.moved.len()));
-        if let Value::Array(faults) = table.entry("faults").or_insert(Value::Array(Vec::new())) {
-            for (position, fault) in self.moved.iter().zip(moved) {
-                faults.insert(faults.len().min(*position), fault);
-            }
-        }
+    /// The index in the second list of the fault with this number, if it comes from there.
+    pub(super) fn second_index(&self, number: usize) -> Option<usize> {
+        self.appended.contains(&number).then(|| number - self.appended.start)
     }
 }
 
@@ -62,72 +49,45 @@ impl Scenario {
     /// Reads a text without checking its values. An error has its position in the text.
     pub(super) fn deserialize_text(text: &str) -> Result<Scenario, Error> {
         let mut root = DeTable::parse(text)?;
-        let mut written = Written::default();
-        let mut moving = Vec::new();
-        if let Some(DeValue::Array(faults)) =
-            root.get_mut().get_mut("faults").map(|it| it.get_mut())
-        {
-            let staying;
-            (staying, moving) = written.split(std::mem::replace(faults, DeArray::new()), |fault| {
-                let fields = fault.get_ref().as_table()?;
-                Some(is_extra(fields.get("kind")?.get_ref().as_str()?, |key| {
-                    Some(fields.get(key)?.get_ref().as_str().unwrap_or(""))
-                }))
-            });
-            *faults = staying.into_iter().collect();
-        }
-        let mut scenario = Scenario { written, ..Scenario::deserialize(Deserializer::from(root))? };
-        for fault in moving {
-            scenario.extra_faults.push(ExtraFault::deserialize(ValueDeserializer::from(fault))?);
-        }
-        Ok(scenario)
+        let second = root.get_mut().remove(SECOND_LIST).map(ValueDeserializer::from);
+        Scenario::deserialize(Deserializer::from(root))?.append(second)
     }
 
     /// Reads a table without checking its values.
     pub(super) fn deserialize_table(mut table: Table) -> Result<Scenario, Error> {
-        let mut written = Written::default();
-        let mut moving = Vec::new();
-        if let Some(Value::Array(faults)) = table.get_mut("faults") {
-            (*faults, moving) = written.split(std::mem::take(faults), |fault| {
-                Some(is_extra(fault.get("kind")?.as_str()?, |key| {
-                    Some(fault.get(key)?.as_str().unwrap_or(""))
-                }))
-            });
-        }
-        let mut scenario = Scenario { written, ..table.try_into()? };
-        for fault in moving {
-            scenario.extra_faults.push(fault.try_into()?);
-        }
-        Ok(scenario)
+        let second = table.remove(SECOND_LIST);
+        table.try_into::<Scenario>()?.append(second)
+    }
+
+    fn append<'de, D: serde::Deserializer<'de>>(
+        mut self,
+        second: Option<D>,
+    ) -> Result<Scenario, D::Error> {
+        let first = self.faults.len();
+        self.faults.extend(second.map(Vec::<Fault>::deserialize).transpose()?.unwrap_or_default());
+        self.written.appended = first..self.faults.len();
+        Ok(self)
     }
 
     /// Gives an error about a fault the path under which that fault was written.
     pub(super) fn as_written(&self, mut wrong: Wrong) -> Wrong {
-        self.restore_path(&mut wrong.path);
+        if let [PathStep::Key(list @ "faults"), PathStep::Item(number), ..] = &mut wrong.path[..]
+            && let Some(index) = self.written.second_index(*number)
+        {
+            (*list, *number) = (SECOND_LIST, index);
+        }
         wrong
     }
 
-    /// The path by which settings address an item of the `list` `faults` or `extra_faults`.
-    pub(crate) fn fault_path(&self, list: &'static str, index: usize) -> String {
-        let mut path = [PathStep::Key(list), PathStep::Item(index)];
-        self.restore_path(&mut path);
-        show_path(&path)
-    }
-
-    fn restore_path(&self, path: &mut [PathStep]) {
-        let moved = &self.written.moved;
-        match path {
-            [PathStep::Key("faults"), PathStep::Item(index), ..] => {
-                *index = moved.iter().fold(*index, |index, at| index + usize::from(*at <= index));
-            }
-            [PathStep::Key(list @ "extra_faults"), PathStep::Item(index), ..] => {
-                let number = (*index + moved.len()).checked_sub(self.extra_faults.len());
-                if let Some(position) = number.and_then(|number| moved.get(number)) {
-                    (*list, *index) = ("faults", *position);
-                }
-            }
-            _ => {}
-        }
+    /// The metric that a rule means by `extra_fault_N_*`. There, N counts only the extra faults,
+    /// beginning with those of the second list.
+    pub(crate) fn extra_fault_metric(&self, name: &str) -> Option<String> {
+        let (index, rest) = name.strip_prefix("extra_fault_")?.split_once('_')?;
+        let appended = &self.written.appended;
+        let others = (0..self.faults.len()).filter(|number| !appended.contains(number));
+        let is_extra = |number: &usize| matches!(self.faults.get(*number), Some(Fault::Extra(_)));
+        let number = appended.clone().chain(others).filter(is_extra).nth(index.parse().ok()?)?;
+        Some(format!("fault_{number}_{rest}"))
     }
 
     /// The number of nodes that the scenario was written for, if a setting has changed it.

@@ -7,7 +7,7 @@ use headcount_state::Time;
 use crate::checkers::wording::{moment, plural};
 use crate::checkers::{Finding, Text, text};
 use crate::report::Met;
-use crate::scenario::{ExtraFault, ExtraFaultKind, Fault};
+use crate::scenario::{ExtraFaultKind, Fault};
 use crate::simulation::world::World;
 
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(crate) struct FaultLog {
     fired: u64,
     /// The restarted processes that no seed has let in, with the labels of their nodes.
     without_seed: BTreeMap<usize, String>,
-    /// The nodes that each rolling deploy has skipped, by its index in `extra_faults`.
+    /// The nodes that each rolling deploy has skipped, by its number.
     skipped: BTreeMap<usize, Vec<usize>>,
     /// How often each fault affected a node, by its number.
     nodes_hit: BTreeMap<usize, u64>,
@@ -53,8 +53,8 @@ impl FaultLog {
         self.without_seed.remove(&process);
     }
 
-    pub(crate) fn deploy_skipped(&mut self, index: usize, node: usize) {
-        self.skipped.entry(index).or_default().push(node);
+    pub(crate) fn deploy_skipped(&mut self, fault: usize, node: usize) {
+        self.skipped.entry(fault).or_default().push(node);
     }
 
     pub(crate) fn took_effect(&mut self) {
@@ -103,11 +103,12 @@ impl FaultLog {
                 "\n{first}{more} restarted without a working seed; raise start.seeds, or give the fault `memory = true`"
             );
         }
-        for (index, nodes) in &self.skipped {
-            let path = world.scenario.fault_path("extra_faults", *index);
+        for (number, nodes) in &self.skipped {
             let nodes = nodes.iter().filter_map(|node| world.nodes.get(*node));
             let labels = Vec::from_iter(nodes.map(|node| node.label.as_str())).join(", ");
-            detail += format!("\n{path}, a deploy, skipped nodes that were not running: {labels}");
+            detail += format!(
+                "\nfaults[{number}], a deploy, skipped nodes that were not running: {labels}"
+            );
         }
         Finding::new("faults_struck", pass, detail)
     }
@@ -126,33 +127,9 @@ impl FaultLog {
         let describe = |(number, fault): (usize, &Fault)| {
             let kind = fault.kind();
             let at = moment(Time::ZERO + fault.at());
-            let path = world.scenario.fault_path("faults", number);
-            format!("{path}, a {kind} from {at} on, did nothing to any message")
+            format!("faults[{number}], a {kind} from {at} on, did nothing to any message")
         };
-        let extra = self.extra_faults(world).filter_map(|(index, fault, messages)| {
-            let over = world.now >= Time::ZERO + fault.until.unwrap_or(world.scenario.duration);
-            let kind = fault.kind.as_str();
-            let at = moment(Time::ZERO + fault.at);
-            (over && messages == 0).then(|| {
-                let path = world.scenario.fault_path("extra_faults", index);
-                format!("{path}, a {kind} from {at} on, did nothing to any message")
-            })
-        });
-        world.scenario.faults.iter().enumerate().filter(idle).map(describe).chain(extra).collect()
-    }
-
-    /// The extra faults that affect messages: the index of each, and how many it has affected.
-    fn extra_faults<'a>(
-        &self,
-        world: &'a World,
-    ) -> impl Iterator<Item = (usize, &'a ExtraFault, u64)> {
-        let faults = world.scenario.extra_faults.iter().enumerate();
-        faults.filter(|(_, it)| it.kind.affects_messages()).map(|(index, fault)| {
-            let number = world.scenario.faults.len() + index;
-            let messages =
-                world.network.affected_by(number) + world.translations.translated_by(number);
-            (index, fault, messages)
-        })
+        world.scenario.faults.iter().enumerate().filter(idle).map(describe).collect()
     }
 
     /// Adds how many nodes and messages every fault affected.
@@ -166,20 +143,16 @@ impl FaultLog {
             if fault.affects_messages() {
                 metrics.insert(format!("{name}_messages"), self.messages_hit(world, number) as f64);
             }
-        }
-        for (index, fault, messages) in self.extra_faults(world) {
-            let name = format!("extra_fault_{index}_{}_messages", fault.kind.as_str());
-            metrics.insert(name, messages as f64);
-            if fault.kind == ExtraFaultKind::Bandwidth {
-                let offered =
-                    world.network.bottlenecks.offered_to(world.scenario.faults.len() + index);
-                metrics
-                    .insert(format!("extra_fault_{index}_bandwidth_bytes"), offered.bytes as f64);
+            if fault.as_extra().is_some_and(|it| it.kind == ExtraFaultKind::Bandwidth) {
+                let offered = world.network.bottlenecks.offered_to(number);
+                metrics.insert(format!("{name}_bytes"), offered.bytes as f64);
             }
         }
     }
 
     fn messages_hit(&self, world: &World, fault: usize) -> u64 {
-        world.network.affected_by(fault) + self.messages_slowed.get(&fault).copied().unwrap_or(0)
+        world.network.affected_by(fault)
+            + world.translations.translated_by(fault)
+            + self.messages_slowed.get(&fault).copied().unwrap_or(0)
     }
 }

@@ -13,7 +13,7 @@ use crate::checkers::Checkers;
 use crate::ground_truth::GroundTruth;
 use crate::network::{FIRST_RETRY, Fate, Network, SegmentKind};
 use crate::record::Recorder;
-use crate::scenario::{ExtraFaultKind, Protocol, Scenario};
+use crate::scenario::{ExtraFaultKind, Fault, Protocol, Scenario};
 use crate::simulation::action::Action;
 use crate::simulation::addresses::Addresses;
 use crate::simulation::event_queue::EventQueue;
@@ -55,7 +55,12 @@ impl World {
         }
         let config = Arc::new(config);
         let mut network = Network::new(scenario.network.latency, scenario.network.loss, seed);
-        if scenario.extra_faults.iter().any(|it| it.kind == ExtraFaultKind::RejectNewFlows) {
+        if scenario
+            .faults
+            .iter()
+            .filter_map(Fault::as_extra)
+            .any(|it| it.kind == ExtraFaultKind::RejectNewFlows)
+        {
             network.firewalls.track_flows();
         }
         World {

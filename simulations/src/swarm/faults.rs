@@ -106,7 +106,7 @@ pub(super) const FAULTS: &[(usize, &str)] = &[
     ),
 ];
 
-/// The faults of `extra_faults`. Those that translate addresses are part of the set-up, and begin
+/// The extra faults. Those that translate addresses are part of the set-up, and begin
 /// with the run.
 pub(super) const EXTRA_FAULTS: &[(usize, &str)] = &[
     (5, "{ kind = '<port_mapping|second_address|sidecar>', at = '0s'<|, nodes = $many> }"),

@@ -18,12 +18,10 @@ pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
     if generator.below(2) == 0 {
         scenario.network.loss = 0.0;
         scenario.faults.retain(|fault| !affects_both_protocols(fault));
-        scenario
-            .extra_faults
-            .retain(|it| !it.kind.is_firewall() || it.protocol.is_some() || it.affects_all());
     }
     scenario.faults.iter_mut().filter_map(end_of_network_fault).for_each(|until| *until = None);
-    for fault in &mut scenario.extra_faults {
+    for fault in &mut scenario.faults {
+        let Fault::Extra(fault) = fault else { continue };
         // If all firewalls rejected everything permanently, the checkers could not tell which
         // members should fail.
         let isolates_all = fault.kind == ExtraFaultKind::Reject && fault.protocol.is_none();
@@ -44,9 +42,7 @@ pub(super) fn add(scenario: &mut Scenario, generator: &mut Generator) {
 
 /// Ends the lasting faults at the end of the phase, and gives the views time to converge.
 pub(super) fn heal(scenario: &mut Scenario) {
-    let firewalls = scenario.extra_faults.iter_mut().filter(|fault| fault.kind.is_firewall());
-    let ends = scenario.faults.iter_mut().filter_map(end_of_network_fault);
-    for until in ends.chain(firewalls.map(|fault| &mut fault.until)) {
+    for until in scenario.faults.iter_mut().filter_map(end_of_lasting_fault) {
         until.get_or_insert(scenario.duration);
     }
     scenario.duration += Duration::from_secs(SETTLING_S as u64);
@@ -65,6 +61,10 @@ fn add_stalls(scenario: &mut Scenario, generator: &mut Generator, crash: Duratio
 }
 
 fn affects_both_protocols(fault: &Fault) -> bool {
+    if let Fault::Extra(it) = fault {
+        // A reload of all firewalls is over before the crash.
+        return it.kind.is_firewall() && it.protocol.is_none() && !it.affects_all();
+    }
     matches!(
         fault,
         Fault::Partition(_)
@@ -75,6 +75,13 @@ fn affects_both_protocols(fault: &Fault) -> bool {
             | Fault::Delay(_)
             | Fault::Latency(_)
     )
+}
+
+fn end_of_lasting_fault(fault: &mut Fault) -> Option<&mut Option<Duration>> {
+    match fault {
+        Fault::Extra(it) => it.kind.is_firewall().then_some(&mut it.until),
+        _ => end_of_network_fault(fault),
+    }
 }
 
 fn end_of_network_fault(fault: &mut Fault) -> Option<&mut Option<Duration>> {

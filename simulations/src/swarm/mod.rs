@@ -86,16 +86,15 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
     let has_liveness = liveness::is_drawn_by(seed);
     faults.extend(draw_faults(&mut extra_generator, LASTING_FAULTS, usize::from(has_liveness)));
     faults.extend(draw_faults(&mut extra_generator, REPLACEMENTS, usize::from(seed % 12 == 5)));
+    faults.extend(extra_faults);
 
     // A short detection time multiplies the work of a run, as the number of nodes does.
     let short_times = if nodes > SMALL_MAX { "5s|4s" } else { "1s|2s" };
     let text = format!(
-        "name = 'swarm-{seed}'\nnodes = {nodes}\nduration = '{}s'\nfaults = [\n{}\n]\n\
-         extra_faults = [\n{}\n]{}\
+        "name = 'swarm-{seed}'\nnodes = {nodes}\nduration = '{}s'\nfaults = [\n{}\n]{}\
          expect.converge_within = '{CONVERGED_S}s'\n",
         END_S + SETTLING_S,
         faults.join(",\n"),
-        extra_faults.join(",\n"),
         SETTINGS.replace("$nodes", &nodes.to_string()).replace("$short", short_times),
     );
     let mut scenario = Scenario::from_toml(&generator.alternatives(&text))?;
@@ -159,6 +158,8 @@ pub fn draw(seed: u64) -> Result<Scenario, ScenarioError> {
         scenario.engine.gossip = generator.one_of(&[(2, None), (1, Some(GossipMode::Tables))]);
         scenario.sealed = generator.below(3) == 0;
     }
+    // A run depends on the numbers of its faults, and the seeds of known faults on this order.
+    scenario.faults.sort_by_key(|fault| matches!(fault, Fault::Extra(_)));
     Ok(scenario)
 }
 
@@ -173,8 +174,11 @@ fn draw_faults(generator: &mut Generator, all: &[(usize, &str)], count: usize) -
 /// Shortens each rejection by all firewalls to less than the pause that a member survives.
 fn shorten_reloads(scenario: &mut Scenario) {
     let longest = scenario.engine.config().detection_time * 2 / 5;
-    for fault in &mut scenario.extra_faults {
-        if fault.kind == ExtraFaultKind::Reject && fault.affects_all() {
+    for fault in &mut scenario.faults {
+        if let Fault::Extra(fault) = fault
+            && fault.kind == ExtraFaultKind::Reject
+            && fault.affects_all()
+        {
             fault.until = fault.until.map(|until| until.min(fault.at + longest));
         }
     }
@@ -187,7 +191,7 @@ fn add_wills(scenario: &mut Scenario, generator: &mut Generator) {
     if !scenario.wills.enabled {
         return;
     }
-    for fault in &scenario.faults {
+    for fault in scenario.faults.iter().filter(|fault| fault.as_extra().is_none()) {
         let at = fault.at() + Duration::from_millis([0, 1, 30, 700][generator.below(4)]);
         let (nodes, down) = match generator.below(8) {
             0..=3 => (vec![format!("n0-n{}", scenario.nodes - 1)], Duration::ZERO),
@@ -203,7 +207,7 @@ fn add_wills(scenario: &mut Scenario, generator: &mut Generator) {
 /// Whether this fault should leave the membership unchanged.
 fn preserves_membership(fault: &Fault) -> bool {
     match fault {
-        Fault::Partition(_) | Fault::Cut { .. } => false,
+        Fault::Partition(_) | Fault::Cut { .. } | Fault::Extra(_) => false,
         Fault::Seeds(_) | Fault::Streams(_) | Fault::Write(_) => true,
         _ => fault.affects_messages() && fault.targets() == (&[], 0),
     }
@@ -218,11 +222,10 @@ fn bound_traffic(scenario: &mut Scenario) {
         |fault: &Fault| preserves_membership(fault) && fault.at() >= all_started;
     // An idle node sends a ping and an ack in each period.
     let wide_search = (scenario.most_nodes() - 1).min(WIDE_SEARCH) as f64 / 2.0;
-    let (name, most) =
-        match scenario.faults.iter().all(causes_no_updates) && scenario.extra_faults.is_empty() {
-            true => ("fault_traffic", 3.0),
-            false => ("fault_probes", wide_search.max(16.0)),
-        };
+    let (name, most) = match scenario.faults.iter().all(causes_no_updates) {
+        true => ("fault_traffic", 3.0),
+        false => ("fault_probes", wide_search.max(16.0)),
+    };
     let rule = MetricRule { name: name.to_owned(), at_least: None, at_most: Some(most) };
     scenario.expect.metrics.push(rule);
 }
@@ -266,12 +269,13 @@ fn restore_seeds(scenario: &mut Scenario) -> bool {
     let invalidates_seeds = |fault: &Fault| match fault {
         Fault::Seeds(_) => true,
         Fault::Restart(restart) => restart.new_address,
+        Fault::Extra(it) => {
+            matches!(it.kind, ExtraFaultKind::AddressChange | ExtraFaultKind::LoadBalancer)
+        }
         _ => false,
     };
-    let moves = |kind| matches!(kind, ExtraFaultKind::AddressChange | ExtraFaultKind::LoadBalancer);
-    let may_lack_seeds = scenario.start.seeds < scenario.nodes
-        || scenario.faults.iter().any(invalidates_seeds)
-        || scenario.extra_faults.iter().any(|fault| moves(fault.kind));
+    let may_lack_seeds =
+        scenario.start.seeds < scenario.nodes || scenario.faults.iter().any(invalidates_seeds);
     // Newcomers have the first nodes as seeds, which may all be gone.
     let most_nodes = scenario.most_nodes();
     // Namesakes must be seeds too, because two processes of one name may be the only survivors.
@@ -336,10 +340,7 @@ mod tests {
         assert_ne!(drawn[7].faults, drawn[8].faults);
         let faults = drawn.iter().flat_map(|scenario| &scenario.faults);
         let kinds: BTreeSet<&str> = faults.map(Fault::kind).collect();
-        assert_eq!(kinds.len(), 24, "{kinds:?}");
-        let extra_faults = drawn.iter().flat_map(|scenario| &scenario.extra_faults);
-        let kinds: BTreeSet<&str> = extra_faults.map(|fault| fault.kind.as_str()).collect();
-        assert_eq!(kinds.len(), 8, "{kinds:?}");
+        assert_eq!(kinds.len(), 32, "{kinds:?}");
         let large = drawn.iter().filter(|scenario| scenario.nodes > 33).count();
         let modes =
             drawn.iter().map(|scenario| (scenario.engine.gossip.is_some(), scenario.sealed));
@@ -353,8 +354,9 @@ mod tests {
     fn every_third_scenario_keeps_its_network_faults_until_long_after_a_crash() {
         for seed in (0..300).step_by(3) {
             let scenario = draw(seed).expect("valid");
-            let is_slow = |fault: &&Fault| matches!(fault, Fault::Slow(_));
-            let network = scenario.faults.iter().filter(|it| it.affects_messages() && !is_slow(it));
+            let is_other = |fault: &&Fault| matches!(fault, Fault::Slow(_) | Fault::Extra(_));
+            let network =
+                scenario.faults.iter().filter(|it| it.affects_messages() && !is_other(it));
             let healed = scenario.calm_from.unwrap_or(scenario.duration)
                 - Duration::from_secs(SETTLING_S as u64);
             assert!(network.into_iter().all(|fault| fault.until() == Some(healed)), "seed {seed}");

@@ -41,7 +41,7 @@ fn rates<const N: usize>(simulation: &mut Simulation, secs: u32, names: [&str; N
 
 #[test]
 fn a_slow_link_is_calm_in_the_second_minute_after_an_outage() {
-    let (mut simulation, offered) = (two_sites(""), "extra_fault_0_bandwidth_bytes");
+    let (mut simulation, offered) = (two_sites(""), "fault_1_bandwidth_bytes");
     simulation.run_for(10 * SEC);
     let [idle] = rates(&mut simulation, 10, [offered]);
     let [withheld] = rates(&mut simulation, 80, ["congestion_withheld"]);

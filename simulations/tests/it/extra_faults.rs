@@ -43,6 +43,7 @@ fn errors_name_the_line_and_the_field() {
             "{ kind = 'bandwidth', at = '0s', random = 1, kbit_per_s = 0, queue = '1s' }",
             "extra_faults[0].kbit_per_s: ",
         ),
+        ("{ kind = 'loss', at = '0s', to = ['n1'], direction = 'in' }", "[0].direction: unknown"),
         ("{ kind = 'nat', at = '0s' }", "`port_mapping`"),
     ] {
         let error = read(fault).unwrap_err();
@@ -56,7 +57,7 @@ fn replies_to_a_mapped_port_or_a_second_address_arrive() {
         let mut simulation = simulate(&read(&format!("{{ kind = '{kind}', at = '0s' }}")).unwrap());
         let lines = trace(&mut simulation, 10);
         assert!(has(&lines, &["<- n1", "ack"]) && !has(&lines, &["dropped"]), "{lines:#?}");
-        assert!(simulation.report().metrics[&format!("extra_fault_0_{kind}_messages")] > 100.0);
+        assert!(simulation.report().metrics[&format!("fault_0_{kind}_messages")] > 100.0);
     }
 }
 
@@ -117,26 +118,59 @@ fn a_process_moves_to_the_new_address_of_its_host() {
     assert!(after.is_serving() && after.life().instance == before.life().instance);
 }
 
+const TWO_LISTS: &str = "name = 'x'\nnodes = 4\nduration = '30s'
+    extra_faults = [{ kind = 'sidecar', at = '1s' }]
+    faults = [{ kind = 'reject', at = '2s', nodes = ['n1'] }, { kind = 'add', at = '3s' }]";
+
 #[test]
-fn a_trace_numbers_extra_faults_in_their_own_list() {
-    let mut scenario = read("{ kind = 'sidecar', at = '1s' }").unwrap();
-    scenario.faults.push(headcount_sim::Fault::Join { at: 9 * SEC, count: 1 });
-    let mut simulation = simulate(&scenario);
+fn traces_and_metrics_number_the_faults_through_both_lists() {
+    let mut simulation = simulate(&Scenario::from_toml(TWO_LISTS).unwrap());
     simulation.record(Selection::default()).unwrap();
-    simulation.run_for(2 * SEC);
+    simulation.run_for(4 * SEC);
     let lines: Vec<String> = simulation.recorded().iter().map(ToString::to_string).collect();
-    assert!(has(&lines, &["## extra_faults[0], sidecar, begins"]), "{lines:#?}");
+    let metrics = simulation.report().metrics;
+    for (line, metric) in [
+        ("## faults[0], reject, begins", "fault_0_reject_messages"),
+        ("## faults[1], join, begins", "fault_1_join_nodes"),
+        ("## faults[2], sidecar, begins", "fault_2_sidecar_messages"),
+    ] {
+        assert!(has(&lines, &[line]), "{lines:#?}");
+        assert!(metrics.contains_key(metric), "{metrics:#?}");
+    }
+}
+
+#[test]
+fn a_setting_finds_a_fault_of_the_second_list_by_either_path() {
+    let scenario = Scenario::from_toml(TWO_LISTS).unwrap();
+    for (settings, times) in [
+        (&["faults[2].at=9s"][..], &[2, 3, 9][..]),
+        (&["nodes=5", "extra_faults[0].at=9s"], &[2, 3, 9]),
+        (&["faults=[]", "faults[0].at=9s"], &[9]),
+        (&["extra_faults=[]"], &[2, 3]),
+    ] {
+        let settings = Vec::from_iter(settings.iter().map(ToString::to_string));
+        let faults = scenario.with_settings(&settings).unwrap().faults;
+        assert_eq!(Vec::from_iter(faults.iter().map(|it| it.at().as_secs())), times);
+    }
+}
+
+#[test]
+fn a_metric_rule_can_count_the_extra_faults_alone() {
+    let rules = "expect.metrics = [{ name = 'extra_fault_0_sidecar_messages', at_least = 1 }, \
+                 { name = 'extra_fault_1_reject_messages', at_least = 1 }]";
+    let report = simulate(&Scenario::from_toml(&format!("{TWO_LISTS}\n{rules}")).unwrap()).run();
+    let checks = report.checks.iter().filter(|check| check.name.starts_with("metric_"));
+    assert_eq!(Vec::from_iter(checks.map(|check| check.pass)), [true; 2], "{report}");
 }
 
 #[test]
 fn shrinking_removes_and_moves_extra_faults() {
     let faults =
         "{ kind = 'sidecar', at = '100s' }, { kind = 'reject', at = '200s', nodes = ['n3'] }";
-    let fails = |scenario: &Scenario, _| {
-        scenario.extra_faults.iter().any(|fault| fault.kind.as_str() == "reject")
-    };
+    let fails =
+        |scenario: &Scenario, _| scenario.faults.iter().any(|fault| fault.kind() == "reject");
     let small =
         shrink(&read(faults).unwrap(), 1, Limits::default(), fails, |_| {}).unwrap().scenario;
-    assert_eq!((small.nodes, small.extra_faults.len()), (1, 1), "{small:?}");
+    assert_eq!((small.nodes, small.faults.len()), (1, 1), "{small:?}");
     assert!(small.duration <= 2 * SEC, "{small:?}");
 }

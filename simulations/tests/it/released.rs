@@ -33,8 +33,8 @@ faults = [
   { kind = 'loss', at = '27s', until = '29s', rate = 0.2, direction = 'out' },
   { kind = 'write', at = '28s', nodes = ['n0'], delete = true },
   { kind = 'restart', at = '29s', nodes = ['n8'], cluster = 'other' },
-]
-extra_faults = [
+  { kind = 'rolling_deploy', at = '41s', nodes = ['n4-n5'], down = '2s', wait = '1s', memory = true },
+  { kind = 'link_latency', at = '0s', latency.constant = '5ms', from = ['n0-n3'], to = ['n4-n7'] },
   { kind = 'port_mapping', at = '30s', until = '33s', nodes = ['n1'] },
   { kind = 'second_address', at = '30s', until = '33s', random = 1 },
   { kind = 'sidecar', at = '31s', until = '33s', nodes = ['n2'] },
@@ -46,8 +46,6 @@ extra_faults = [
   { kind = 'link_loss', at = '38s', until = '40s', rate = 0.5, from = ['n0-n3'] },
   { kind = 'link_loss', at = '39s', until = '42s', rate = 0.5, to = ['n0-n3'] },
   { kind = 'link_latency', at = '39s', until = '42s', latency.constant = '10ms', to = ['n2'] },
-  { kind = 'rolling_deploy', at = '41s', nodes = ['n4-n5'], down = '2s', wait = '1s', memory = true },
-  { kind = 'link_latency', at = '0s', latency.constant = '5ms', from = ['n0-n3'], to = ['n4-n7'] },
 ]
 [expect]
 no_alarms = true

@@ -80,7 +80,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             entries.extend(new);
         } else {
             output::raw(&fitted(
-                &new.iter().map(|entry| entry.describe(&scenario) + "\n").collect::<String>(),
+                &new.iter().map(|entry| entry.to_string() + "\n").collect::<String>(),
             ))?;
             output::stop_if_closed()?;
         }

@@ -98,7 +98,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
             runs: shrunk.runs,
             nodes: small.nodes,
             virtual_s: small.duration.as_secs_f64(),
-            faults: small.faults.len() + small.extra_faults.len(),
+            faults: small.faults.len(),
             replay,
             toml: &toml,
         });
@@ -150,10 +150,6 @@ pub(super) fn failed_checks(scenario: &Scenario, seed: u64) -> Vec<String> {
 }
 
 fn size(scenario: &Scenario) -> String {
-    let Scenario { nodes, duration, faults, extra_faults, .. } = scenario;
-    format!(
-        "{nodes} nodes, {} s, {} faults",
-        duration.as_secs_f64(),
-        faults.len() + extra_faults.len()
-    )
+    let Scenario { nodes, duration, faults, .. } = scenario;
+    format!("{nodes} nodes, {} s, {} faults", duration.as_secs_f64(), faults.len())
 }

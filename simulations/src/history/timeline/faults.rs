@@ -29,7 +29,6 @@ pub(crate) struct Setting<'a> {
 enum Subject<'a> {
     Start,
     Fault(&'a Fault),
-    Extra(&'a ExtraFault),
     /// With the time for which the ports are closed.
     HangUp(Duration),
 }
@@ -49,7 +48,6 @@ impl<'a> Setting<'a> {
         match self.subject(episode) {
             Subject::Start => "start",
             Subject::Fault(fault) => fault.kind(),
-            Subject::Extra(fault) => fault.kind.as_str(),
             Subject::HangUp(_) => "hang_up",
         }
     }
@@ -67,7 +65,6 @@ impl<'a> Setting<'a> {
             Subject::Start if start.interval.is_zero() => format!("started {names}"),
             Subject::Start => format!("started {names}, one every {}", duration(start.interval)),
             Subject::Fault(fault) => self.fault(fault, episode, &names),
-            Subject::Extra(fault) => extra_fault(fault, episode, &names),
             Subject::HangUp(down) => {
                 let ports = unless_zero(down, ", and their ports for ");
                 format!("closed the crash-notification connections of {names}{ports}")
@@ -91,13 +88,12 @@ impl<'a> Setting<'a> {
     }
 
     fn subject(self, episode: &Episode) -> Subject<'a> {
-        let Scenario { faults, extra_faults, wills, .. } = self.scenario;
+        let Scenario { faults, wills, .. } = self.scenario;
         let found = match episode.origin {
             Origin::Start => None,
-            Origin::Fault(number) | Origin::FaultEnd(number) => match faults.get(number) {
-                Some(fault) => Some(Subject::Fault(fault)),
-                None => extra_faults.get(number - faults.len()).map(Subject::Extra),
-            },
+            Origin::Fault(number) | Origin::FaultEnd(number) => {
+                faults.get(number).map(Subject::Fault)
+            }
             Origin::HangUp(index) => {
                 wills.hang_ups.get(index).map(|hang_up| Subject::HangUp(hang_up.down))
             }
@@ -111,7 +107,7 @@ impl<'a> Setting<'a> {
             return self.names(nodes);
         }
         let (labels, random) = match subject {
-            Subject::Extra(fault) => (&fault.nodes[..], fault.random),
+            Subject::Fault(Fault::Extra(fault)) => (&fault.nodes[..], fault.random),
             Subject::Fault(Fault::Seeds(fault)) => (&fault.nodes[..], fault.random),
             Subject::Fault(
                 Fault::Crash { .. }
@@ -206,6 +202,7 @@ impl<'a> Setting<'a> {
             Fault::Seeds(fault) => {
                 format!("gave {names} a new list of {}", plural(fault.seeds.len() as u64, "seed"))
             }
+            Fault::Extra(fault) => extra_fault(fault, episode, names),
         }
     }
 

@@ -1,5 +1,4 @@
-//! The faults that [`Fault`](super::Fault) lacks. That enum cannot grow, so every new kind goes
-//! here.
+//! Address translation, firewalls, links between sites, and rolling deploys.
 
 use std::time::Duration;
 
@@ -10,8 +9,8 @@ use crate::network::Latency;
 use crate::scenario::write::is_default;
 use crate::util::duration;
 
-/// A fault in [`Scenario::extra_faults`](crate::Scenario::extra_faults). It affects all hosts if it
-/// names none and picks none at random, including those that start later.
+/// The content of [`Fault::Extra`](super::Fault::Extra). It affects all hosts if it names none and
+/// picks none at random, including those that start later.
 ///
 /// ```
 /// use std::time::Duration;
@@ -216,10 +215,4 @@ impl ExtraFaultKind {
     pub(crate) fn is_firewall(self) -> bool {
         matches!(self, ExtraFaultKind::Reject | ExtraFaultKind::RejectNewFlows)
     }
-}
-
-/// The field of a scenario that lists the faults of this kind.
-pub(crate) fn list_of(kind: &str) -> &'static str {
-    let is_extra = ExtraFaultKind::ALL.iter().any(|extra| extra.as_str() == kind);
-    if is_extra { "extra_faults" } else { "faults" }
 }

@@ -37,13 +37,12 @@ mod targets;
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::scenario::write::is_default;
 use crate::util::duration;
 
 pub use churn::ChurnFault;
-pub(crate) use extra::list_of;
 pub use extra::{ExtraFault, ExtraFaultKind};
 pub use link::{
     BlockFault, DelayFault, GilbertFault, LatencyFault, MtuFault, PartitionFault, RateFault,
@@ -56,10 +55,11 @@ pub use targets::{Direction, FrozenTimers, Protocol, Targets};
 
 /// One thing that goes wrong (or right again). Times count from the start of the scenario.
 ///
-/// Faults of links affect all nodes if they name none and pick none at random. [`ExtraFault`] has
-/// further kinds.
+/// Faults of links affect all nodes if they name none and pick none at random.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
-#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+// With `remote`, the derives become functions that the two traits call for all variants but `Extra`.
+// An untagged variant would replace every error by "did not match any variant".
+#[serde(remote = "Self", tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {
     /// Processes crash.
     Crash {
@@ -164,6 +164,18 @@ pub enum Fault {
     Write(WriteFault),
     /// Nodes get other seeds.
     Seeds(SeedsFault),
+    /// Address translation, a firewall, a link between sites, or a rolling deploy.
+    #[serde(skip)]
+    Extra(ExtraFault),
+}
+
+impl Serialize for Fault {
+    fn serialize<S: Serializer>(&self, output: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Fault::Extra(fault) => fault.serialize(output),
+            _ => Fault::serialize(self, output),
+        }
+    }
 }
 
 fn leave_deadline() -> Duration {
@@ -237,11 +249,16 @@ impl Fault {
             | Fault::Slow(SlowFault { at, until, nodes, random, .. })
             | Fault::Clock(ClockFault { at, until, nodes, random, .. })
             | Fault::Update(UpdateFault { at, until, nodes, random, .. })
-            | Fault::Write(WriteFault { at, until, nodes, random, .. }) => {
+            | Fault::Write(WriteFault { at, until, nodes, random, .. })
+            | Fault::Extra(ExtraFault { at, until, nodes, random, .. }) => {
                 (at, *until, &nodes[..], *random)
             }
         };
         Common { at: *at, until, nodes, random }
+    }
+
+    pub(crate) fn as_extra(&self) -> Option<&ExtraFault> {
+        if let Fault::Extra(fault) = self { Some(fault) } else { None }
     }
 
     /// Its nodes: the named ones, and how many more to pick at random.
@@ -262,6 +279,9 @@ impl Fault {
 
     /// Whether the fault acts on messages, and so has no effect unless a message matches it.
     pub(crate) fn affects_messages(&self) -> bool {
+        if let Fault::Extra(fault) = self {
+            return fault.kind.affects_messages();
+        }
         !matches!(
             self,
             Fault::Crash { .. }
@@ -322,6 +342,7 @@ impl Fault {
             Fault::Update(_) => "update",
             Fault::Write(_) => "write",
             Fault::Seeds(_) => "seeds",
+            Fault::Extra(fault) => fault.kind.as_str(),
         }
     }
 
@@ -331,9 +352,11 @@ impl Fault {
             Fault::Partition(partition) => {
                 partition.sides.iter().map(|side| ("sides", &side[..])).collect()
             }
-            Fault::Cut { from, to, .. } => {
-                vec![("from", from.as_deref().unwrap_or(&[])), ("to", to.as_deref().unwrap_or(&[]))]
-            }
+            Fault::Cut { from, to, .. } | Fault::Extra(ExtraFault { from, to, .. }) => vec![
+                ("nodes", self.common().nodes),
+                ("from", from.as_deref().unwrap_or(&[])),
+                ("to", to.as_deref().unwrap_or(&[])),
+            ],
             _ => vec![("nodes", self.common().nodes)],
         }
     }

@@ -1,4 +1,4 @@
-//! Reads the list of faults. A `kind` may also have the name that `headcount local` uses.
+//! Reads a fault. A `kind` may also have the name that `headcount local` uses.
 
 use std::collections::BTreeMap;
 
@@ -6,21 +6,21 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use toml::{Table, Value};
 
-use crate::scenario::{ExtraFault, ExtraFaultKind, Fault};
+use crate::scenario::{ExtraFaultKind, Fault};
 
-pub(in crate::scenario) fn list<'de, D: Deserializer<'de>>(
-    input: D,
-) -> Result<Vec<Fault>, D::Error> {
-    // Formats other than TOML have null.
-    let tables = Vec::<BTreeMap<String, Option<Value>>>::deserialize(input)?;
-    let read = |fields: BTreeMap<String, Option<Value>>| {
+impl<'de> Deserialize<'de> for Fault {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Fault, D::Error> {
+        // Formats other than TOML have null.
+        let fields = BTreeMap::<String, Option<Value>>::deserialize(input)?;
         let present = fields.into_iter().filter_map(|(key, value)| Some((key, value?)));
         fault(present.collect()).map_err(D::Error::custom)
-    };
-    tables.into_iter().map(read).collect()
+    }
 }
 
 fn fault(mut fields: Table) -> Result<Fault, String> {
+    if is_extra(&fields) {
+        return extra_fault(fields);
+    }
     if let Some(kind) = fields.get_mut("kind").filter(|kind| !kind.is_str()) {
         // Treat the value as an unknown name, because only that error lists the valid kinds.
         *kind = kind.to_string().into();
@@ -66,10 +66,6 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
             }
             None
         }
-        // Only a caller that uses serde directly gets here.
-        Some(kind) if is_extra(kind, |_| None) => {
-            return Err(format!("`{kind}` belongs in `extra_faults`"));
-        }
         Some(end @ ("heal" | "resume")) => {
             return Err(format!("`{end}` is not a fault; set `until` in the fault that it ends"));
         }
@@ -77,7 +73,7 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     };
 
     fields.extend(kind.map(|kind| ("kind".to_owned(), kind.into())));
-    fields.try_into().map_err(|error: toml::de::Error| {
+    Fault::deserialize(Value::Table(fields)).map_err(|error| {
         let Some((start, kinds)) = error.message().split_once("one of `crash`,") else {
             return error.message().to_owned();
         };
@@ -87,40 +83,31 @@ fn fault(mut fields: Table) -> Result<Fault, String> {
     })
 }
 
-/// Whether a fault of this kind and with these keys is an [`ExtraFault`]. A value that is no string
-/// has an empty text.
-pub(in crate::scenario) fn is_extra<'a>(
-    kind: &str,
-    text_of: impl Fn(&str) -> Option<&'a str>,
-) -> bool {
+fn extra_fault(fields: Table) -> Result<Fault, String> {
+    fields.try_into().map(Fault::Extra).map_err(|error| error.message().to_owned())
+}
+
+/// Whether these are the fields of a [`Fault::Extra`].
+fn is_extra(fields: &Table) -> bool {
+    let text_of = |key| fields.get(key).map(|value: &Value| value.as_str().unwrap_or(""));
     // A time in `from` or `to` is a mistake for `at` or `until`, which the error of the plain fault
     // lists.
     let has_key =
         |key| text_of(key).is_some_and(|text| crate::util::duration::parse(text).is_err());
-    let kind = kind.replace([' ', '-'], "_");
+    let kind = text_of("kind").unwrap_or("").replace([' ', '-'], "_");
     ExtraFaultKind::names().any(|name| name == kind)
         || (matches!(&*kind, "loss" | "latency") && (has_key("from") || has_key("to")))
-}
-
-fn error_of(fields: Table) -> Option<String> {
-    if fields
-        .get("kind")
-        .and_then(Value::as_str)
-        .is_some_and(|kind| is_extra(kind, |key| Some(fields.get(key)?.as_str().unwrap_or(""))))
-    {
-        return fields.try_into::<ExtraFault>().err().map(|error| error.message().to_owned());
-    }
-    fault(fields).err()
 }
 
 /// The problem of an invalid fault, and the field that has it, if one does. Serde loses the
 /// position of an error within a tagged enum, so each field is read by itself.
 pub(in crate::scenario) fn problem(fields: &Table) -> Option<(Option<&str>, String)> {
-    let whole = error_of(fields.clone())?;
+    let read = if is_extra(fields) { extra_fault } else { fault };
+    let whole = read(fields.clone()).err()?;
     let alone = |key: &str| {
         let part = fields.iter().filter(|(name, _)| *name == key || *name == "kind");
         let part = part.map(|(name, value)| (name.clone(), value.clone()));
-        error_of(part.collect()).filter(|problem| !problem.starts_with("missing field"))
+        read(part.collect()).err().filter(|problem| !problem.starts_with("missing field"))
     };
     let mut keys = ["kind"].into_iter().chain(fields.keys().map(String::as_str));
     Some(keys.find_map(|key| Some((Some(key), alone(key)?))).unwrap_or((None, whole)))

@@ -133,12 +133,11 @@ impl Simulation {
     fn schedule(&mut self) {
         let scenario = self.world.scenario.clone();
         // Seeds and extra faults at time zero are part of the set-up.
-        let before_start = |number: usize, at: Duration| {
-            at.is_zero()
-                && scenario.faults.get(number).is_none_or(|it| matches!(it, Fault::Seeds(_)))
+        let before_start = |fault: &Fault| {
+            fault.at().is_zero() && matches!(fault, Fault::Seeds(_) | Fault::Extra(_))
         };
-        for (number, (at, _)) in scenario.fault_times().enumerate() {
-            if before_start(number, at) {
+        for (number, fault) in scenario.faults.iter().enumerate() {
+            if before_start(fault) {
                 self.world.queue.push(Time::ZERO, Action::Fault(number));
             }
         }
@@ -156,11 +155,11 @@ impl Simulation {
             self.world.queue.push(start, Action::StartKnown);
         }
 
-        for (number, (at, until)) in scenario.fault_times().enumerate() {
-            if !before_start(number, at) {
-                self.world.queue.push(Time::ZERO + at, Action::Fault(number));
+        for (number, fault) in scenario.faults.iter().enumerate() {
+            if !before_start(fault) {
+                self.world.queue.push(Time::ZERO + fault.at(), Action::Fault(number));
             }
-            if let Some(until) = until {
+            if let Some(until) = fault.until() {
                 self.world.queue.push(Time::ZERO + until, Action::FaultEnd(number));
             }
         }

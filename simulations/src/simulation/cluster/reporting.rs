@@ -38,11 +38,11 @@ impl Simulation {
             &faulted,
             &mut metrics,
         );
-        if self.world.scenario.fault_times().next().is_some() {
+        if !self.world.scenario.faults.is_empty() {
             findings.push(self.fault_log.check(&self.world));
         }
         self.add_counters(&mut metrics);
-        findings.extend(metric_rules::check_rules(&self.world.scenario.expect.metrics, &metrics));
+        findings.extend(metric_rules::check_rules(&self.world.scenario, &metrics));
 
         let mut checks: Vec<Check> =
             findings.into_iter().map(|finding| finding.into_check(|| self.names())).collect();

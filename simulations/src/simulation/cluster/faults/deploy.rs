@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::{OngoingFault, Simulation};
+use crate::scenario::Fault;
 
 /// As the default of a `leave` fault.
 const LEAVE_DEADLINE: Duration = Duration::from_secs(10);
@@ -16,7 +17,7 @@ impl Simulation {
         down: Option<usize>,
         mut left: VecDeque<usize>,
     ) {
-        let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) else { return };
+        let Some(Fault::Extra(fault)) = self.world.scenario.faults.get(number) else { return };
         let [down_for, wait] = fault.deploy_times();
         let memory = fault.memory;
         let now = self.world.now;
@@ -42,7 +43,7 @@ impl Simulation {
                     OngoingFault::Deploy { down: Some(node), left },
                 );
             }
-            self.fault_log.deploy_skipped(index, node);
+            self.fault_log.deploy_skipped(number, node);
         }
     }
 }

@@ -62,20 +62,22 @@ enum Candidates {
 
 impl Simulation {
     pub(super) fn apply_fault(&mut self, number: usize) {
-        if let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) {
-            return self.begin_extra_fault(number, index, &fault.clone());
-        }
         let Some(fault) = self.world.scenario.faults.get(number).cloned() else { return };
-        let took_effect = self.begin_fault(number, &fault);
-        let impaired = self.world.ground_truth.troubled_by(number);
-        self.world.recorder.fault_begins(self.world.now, number, fault.kind(), &impaired);
+        let took_effect = if let Fault::Extra(fault) = &fault {
+            self.begin_extra_fault(number, fault)
+        } else {
+            let took_effect = self.begin_fault(number, &fault);
+            let impaired = self.world.ground_truth.troubled_by(number);
+            self.world.recorder.fault_begins(self.world.now, number, fault.kind(), &impaired);
+            took_effect
+        };
         if took_effect {
             self.fault_log.took_effect();
         } else {
             let kind = fault.kind();
             let at = moment(self.world.now);
-            let path = self.world.scenario.fault_path("faults", number);
-            self.fault_log.had_no_effect(format!("{path}, a {kind} at {at}, affected no node"));
+            self.fault_log
+                .had_no_effect(format!("faults[{number}], a {kind} at {at}, affected no node"));
         }
     }
 
@@ -179,10 +181,6 @@ impl Simulation {
     }
 
     pub(super) fn end_fault(&mut self, number: usize) {
-        if let Some((index, fault)) = self.world.scenario.numbered_extra_fault(number) {
-            return self.end_extra_fault(number, index, fault.kind);
-        }
-
         let Some(fault) = self.world.scenario.faults.get(number) else { return };
         let cause = Cause::Fault(number);
         let impaired = self.world.ground_truth.troubled_by(number);
@@ -213,6 +211,9 @@ impl Simulation {
             Fault::Churn(_) | Fault::Update(_) | Fault::Write(_) => {}
             _ => {
                 self.world.network.remove(number);
+                self.world.network.firewalls.remove(number);
+                self.world.network.bottlenecks.remove(number);
+                self.world.translations.remove(number);
                 self.world.ground_truth.trouble_ends(self.world.now, cause);
             }
         }

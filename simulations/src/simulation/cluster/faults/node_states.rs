@@ -65,9 +65,7 @@ impl Simulation {
     }
 
     pub(super) fn count_states(&mut self, fault: usize, states: &States) {
-        let scenario = &self.world.scenario;
-        let extra = scenario.numbered_extra_fault(fault).map(|(_, it)| it.kind.as_str());
-        let Some(kind) = extra.or(scenario.faults.get(fault).map(Fault::kind)) else { return };
+        let Some(kind) = self.world.scenario.faults.get(fault).map(Fault::kind) else { return };
         self.fault_log.count_states(kind, states);
     }
 }

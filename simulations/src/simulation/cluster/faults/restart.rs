@@ -94,8 +94,11 @@ impl Simulation {
 
 /// Whether a restart of the scenario uses the addresses that its host kept.
 pub(crate) fn uses_kept_addresses(scenario: &Scenario) -> bool {
-    let uses = |fault: &Fault| matches!(fault, Fault::Restart(restart) if restart.memory);
-    scenario.faults.iter().any(uses) || scenario.extra_faults.iter().any(|fault| fault.memory)
+    scenario.faults.iter().any(|fault| match fault {
+        Fault::Restart(restart) => restart.memory,
+        Fault::Extra(deploy) => deploy.memory,
+        _ => false,
+    })
 }
 
 /// The addresses of the other live members that a process knew: its host keeps them.

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use headcount_sim::Scenario;
-use serde::Serialize;
+use headcount_sim::{Fault, Scenario};
 use serde_json::{Value, json};
 
 use history::History;
@@ -39,9 +38,7 @@ const STYLES: [&str; 3] = [
 
 /// The first sections of the page, with its data, styles and scripts.
 pub(super) fn section(scenario: &Scenario, seed: u64, history: &History) -> String {
-    let faults = scenario.faults.iter().map(|it| fault(it, it.at(), it.until()));
-    let extra = scenario.extra_faults.iter().map(|it| fault(it, it.at, it.until));
-    let faults: Vec<Value> = faults.chain(extra).take(FAULTS_MAX).collect();
+    let faults: Vec<Value> = scenario.faults.iter().take(FAULTS_MAX).map(fault).collect();
     // The styles of the web UI apply within a shadow root, apart from those of the plots.
     let style = STYLES.concat().replace(":root", ":host");
     let data = script_text(&json!({ "history": history, "faults": faults, "style": style }));
@@ -60,7 +57,8 @@ pub(super) fn section(scenario: &Scenario, seed: u64, history: &History) -> Stri
 }
 
 /// The times of a fault, and what it does in words: `partition of n0-n2 | n3-n5`.
-fn fault(fault: &impl Serialize, at: Duration, until: Option<Duration>) -> Value {
+fn fault(fault: &Fault) -> Value {
+    let (at, until) = (fault.at(), fault.until());
     let fields = serde_json::to_value(fault).unwrap_or_default();
     let labels = |list: &Value| {
         let labels: Vec<&str> =

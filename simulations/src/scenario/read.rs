@@ -47,11 +47,13 @@ impl Scenario {
     /// [`ScenarioError`] names the file, the line, the field and what to change.
     pub fn load(path: &Path) -> Result<Scenario, ScenarioError> {
         Scenario::load_with(path, |bytes| {
-            String::from_utf8(bytes).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+            String::from_utf8(bytes).map_err(|error| {
+                io::Error::new(ErrorKind::InvalidData, format!("{error}; save it as UTF-8"))
+            })
         })
     }
 
-    /// Like [`Scenario::load`], for other encodings.
+    /// Like [`Scenario::load`], for other encodings. An error of `decode` says what to change.
     #[doc(hidden)]
     pub fn load_with(
         path: &Path,
@@ -59,14 +61,13 @@ impl Scenario {
     ) -> Result<Scenario, ScenarioError> {
         let file = path.display().to_string();
         let in_file = |error: ScenarioError| ScenarioError { file: Some(file.clone()), ..error };
-        let text = read_bounded(path).and_then(decode).map_err(|error| {
-            let fix = match error.kind() {
-                ErrorKind::InvalidData => "save it as UTF-8",
-                _ => "give the path of a scenario file",
-            };
-            let problem = format!("cannot be read: {error}; {fix}");
+        let unreadable = |problem: String| {
+            let problem = format!("cannot be read: {problem}");
             in_file(ScenarioError { file: None, line: None, field: String::new(), problem })
-        })?;
+        };
+        let bytes = read_bounded(path)
+            .map_err(|error| unreadable(format!("{error}; give the path of a scenario file")))?;
+        let text = decode(bytes).map_err(|error| unreadable(error.to_string()))?;
         let scenario = Scenario::from_toml(&text).map_err(in_file)?;
         Ok(Scenario { file: Some(file), ..scenario })
     }

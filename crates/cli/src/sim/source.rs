@@ -1,6 +1,5 @@
 //! Options that select a scenario, its settings and its seeds.
 
-use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -139,15 +138,8 @@ fn read_unescaped(file: &Path) -> Result<Scenario, Failure> {
         let stem = file.file_stem().unwrap_or_default().to_string_lossy();
         return Err(Failure::Input(format!("{error}, or a name: {}", built_in::advice(&stem))));
     }
-    // The simulator has limited the size, and adds the advice for an unknown encoding.
-    let decode = |bytes: Vec<u8>| {
-        text::decode_toml(&*bytes, bytes.len() as u64).map_err(|error| {
-            match str::from_utf8(&bytes) {
-                Err(place) => io::Error::new(error.kind(), place),
-                Ok(_) => io::Error::new(error.kind(), "it is not UTF-8 text"),
-            }
-        })
-    };
+    // The simulator has limited the size.
+    let decode = |bytes: Vec<u8>| text::decode_toml(&*bytes, bytes.len() as u64);
     Scenario::load_with(file, decode).map_err(unusable)
 }
 

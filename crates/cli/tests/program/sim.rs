@@ -269,13 +269,11 @@ fn a_replay_describes_each_kind_of_message() {
 fn a_file_in_an_unknown_encoding_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = path(&dir, "encoded.toml");
-    for (bytes, problem) in [
-        (&b"name='caf\xe9'\n"[..], "invalid utf-8 sequence of 1 bytes from index 9"),
-        // UTF-16 without a byte order mark.
-        (b"n\0a\0m\0e\0", "it is not UTF-8 text"),
-    ] {
+    // Latin-1, and UTF-16 without a byte order mark.
+    for bytes in [&b"name='caf\xe9'\n"[..], b"n\0a\0m\0e\0"] {
         fs::write(&file, bytes).expect("written");
-        let error = format!("{file}: cannot be read: {problem}; save it as UTF-8");
+        let problem = headcount::text::decode(bytes, 99).expect_err("another encoding");
+        let error = format!("{file}: cannot be read: {problem}\n");
         assert_refused(&["sim", "run", &file], &[&error]);
     }
 }

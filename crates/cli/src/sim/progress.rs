@@ -2,7 +2,6 @@
 //! from time to time.
 
 use std::io;
-use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -30,8 +29,7 @@ const STEP: Duration = Duration::from_millis(100);
 pub struct Progress {
     state: Arc<Mutex<State>>,
     stop: mpsc::Sender<()>,
-    /// The handle is only joined, so a panic cannot leave it half changed.
-    display: AssertUnwindSafe<JoinHandle<()>>,
+    display: JoinHandle<()>,
 }
 
 /// Lets other threads announce their runs. The default belongs to no display.
@@ -59,7 +57,7 @@ impl Progress {
         let state = Arc::new(Mutex::new(State { total, ..State::default() }));
         let (stop, stopped) = mpsc::channel();
         let shown = state.clone();
-        let display = AssertUnwindSafe(thread::spawn(move || display(&shown, &stopped)));
+        let display = thread::spawn(move || display(&shown, &stopped));
         Progress { state, stop, display }
     }
 
@@ -78,7 +76,7 @@ impl Progress {
     pub fn end(self) {
         drop(self.stop);
         // The results matter more than a display that has failed.
-        let _ = self.display.0.join();
+        let _ = self.display.join();
     }
 }
 
@@ -149,13 +147,7 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 
 #[cfg(test)]
 mod tests {
-    use std::panic::{RefUnwindSafe, UnwindSafe};
-
     use super::*;
-
-    // The released type has these traits.
-    const fn is_unwind_safe<T: UnwindSafe + RefUnwindSafe>() {}
-    const _: () = is_unwind_safe::<Progress>();
 
     #[test]
     fn the_line_follows_the_oldest_run_and_the_steps_keep_its_trace() {

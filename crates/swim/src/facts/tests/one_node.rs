@@ -73,9 +73,8 @@ fn agreed_parameters_apply_until_an_operator_sets_others() {
     node.agree_on(parameters(6));
     let agreed = Parameters { epoch: 3, ..parameters(6) };
     assert_eq!([node.parameters(), node.parameters_to_send()], [agreed; 2]);
-    assert_eq!(node.set_parameters(), None);
     node.set(at(0), 1, parameters(7));
-    assert_eq!(node.set_parameters(), Some(Parameters { epoch: 4, ..parameters(7) }));
+    assert_eq!(node.parameters(), Parameters { epoch: 4, ..parameters(7) });
 }
 
 #[test]

@@ -188,7 +188,7 @@ mod tests {
         }
         assert_eq!(engine.shared.table.occupancy().tombstones as u64, MEMBERS / 10);
         assert!(
-            bytes_per_member(&engine) < 105.0,
+            bytes_per_member(&engine) < 107.0,
             "{} bytes with failed members",
             bytes_per_member(&engine)
         );

@@ -43,7 +43,7 @@ crates/node/src
     problem
     listing note presence quorum random transport
     error lookup
-    clock doubt files stats task text voters
+    clock doubt files release stats task text voters
 
 crates/node/src/rpc
     client

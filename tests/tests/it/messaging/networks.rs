@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use headcount_tests::{Agent, cluster_name, eventually, in_namespace, program};
+use headcount_tests::{Agent, eventually, in_namespace, program};
 use tokio::runtime::Runtime;
 
 use super::{Site, await_members, finish};

@@ -26,8 +26,7 @@ pub const MAX_REPLY_BYTES: usize = 64 << 20;
 pub const CALL_FAILURE_BIT: u32 = 1 << 31;
 
 /// This bit of a reply's length promises that the receiver will read another request from the
-/// stream, until the stream is a minute old. It is set only for a caller that names its
-/// [callee](RequestHeader::callee).
+/// stream, until the stream is a minute old.
 pub const STAYS_OPEN_BIT: u32 = 1 << 30;
 
 /// The optional fields of a request.

@@ -111,6 +111,8 @@ fn sample(view: &View) -> impl Iterator<Item = &MemberView> {
     let is_own = |member: &&MemberView| member.name == view.node;
     let step = view.members.len().div_ceil(RELEASES_ASKED).max(1);
     let others = view.members.iter().step_by(step).filter(move |member| !is_own(member));
+    // A silent member would hold up `doctor` for the whole time limit.
+    let others = others.filter(|member| member.status != "suspect" && !member.unreachable);
     view.members.iter().find(is_own).into_iter().chain(others)
 }
 

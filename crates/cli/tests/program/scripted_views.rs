@@ -145,3 +145,16 @@ fn doctor_makes_a_release_before_the_previous_one_a_problem() {
         });
     }
 }
+
+#[test]
+fn doctor_does_not_ask_a_silent_member_for_its_release() {
+    for (field, value) in [("status", json!("suspect")), ("unreachable", json!(true))] {
+        let mut view = view_of_a_pair();
+        view["members"][1][field] = value;
+        // A request about b would end the command with the advice to upgrade the agent.
+        let own = json!({"release": env!("CARGO_PKG_VERSION")});
+        let agent = scripted_agent(json!({"/v1/view": view, "/v1/members/a/release": own}));
+        let ended = headcount(&["doctor", "--json", "--agent", &agent]);
+        assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""), "{field}");
+    }
+}

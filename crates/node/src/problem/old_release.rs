@@ -1,7 +1,7 @@
 //! The problem of live members that have no protocol version in common with this node.
 //!
-//! Such a member cannot join this node, but it can join a member whose release lies between the
-//! two. It stays in the member list, because hiding a running member would give a key two owners.
+//! Such a member cannot join this node, but its record can arrive in a datagram. It stays in the
+//! member list, because hiding a running member would give a key two owners.
 
 use std::collections::BTreeSet;
 

@@ -41,8 +41,8 @@ impl FactsSource {
     }
 }
 
-/// Whether a member has no protocol version in common with this node. It can enter through a member
-/// that supports both versions, and cannot exchange facts with this node.
+/// Whether a member has no protocol version in common with this node. Its record can arrive in a
+/// datagram, but it cannot exchange facts with this node.
 pub(crate) fn is_incompatible(table: &Table, id: MemberId) -> bool {
     table.get(id).is_some_and(|record| record.attributes.protocol.common(PROTOCOL).is_none())
 }

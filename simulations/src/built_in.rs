@@ -101,6 +101,7 @@ pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
     "same-name-new-address-swap",
     "same-name-new-address-winner-dies",
     "second-address",
+    "seeds-gone",
     "sidecar",
     "small-mtu",
     "stalls-half-second",

@@ -1,8 +1,9 @@
 //! Chooses the address of a node whose `bind=` is missing or a port range.
 //!
 //! The workers of a host have the same settings. The first takes the port of a seed that names this
-//! host, and the others take any free port.
+//! host, or may name it later. The others take any free port.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
@@ -35,7 +36,8 @@ pub(crate) async fn start(options: &Options) -> PyResult<(Node, SeedPorts)> {
                 let local = local.filter(|it| {
                     ports.contains(&it.port()) && (ip.is_unspecified() || ip == it.ip())
                 });
-                let local = local.map(|seed| SocketAddr::new(ip, seed.port())).collect();
+                let named = ports_of_names(options, &seeds).filter(|port| ports.contains(port));
+                let local = at_ports(ip, local.map(|seed| seed.port()).chain(named));
                 (ip, ports, local)
             }
             None => {
@@ -110,12 +112,28 @@ async fn default_choice(
         || options.advertise.is_none()
             && !seeds.is_empty()
             && seeds.iter().all(|it| is_loopback(it));
-    let mut local = on_this_host(seeds).await;
+    let local = on_this_host(seeds).await;
     if is_one_host {
         return (local.last().map_or(Ipv4Addr::LOCALHOST.into(), SocketAddr::ip), ANY_PORT, local);
     }
-    local.iter_mut().for_each(|seed| seed.set_ip(Ipv4Addr::UNSPECIFIED.into()));
-    (Ipv4Addr::UNSPECIFIED.into(), ANY_PORT, local)
+    let ports = local.iter().map(SocketAddr::port).chain(ports_of_names(options, seeds));
+    let ip = Ipv4Addr::UNSPECIFIED.into();
+    (ip, ANY_PORT, at_ports(ip, ports))
+}
+
+/// With `bootstrap_expect=1`, a seed's name is meant to list all hosts. A registry often lists a new
+/// host only after its start, when the node can no longer change its port.
+fn ports_of_names(options: &Options, seeds: &[String]) -> impl Iterator<Item = u16> {
+    let lists_all_hosts = options.bootstrap_expect == 1;
+    let is_name = |seed: &&String| !is_loopback(seed) && seed.parse::<SocketAddr>().is_err();
+    let names = seeds.iter().filter(is_name).filter(move |_| lists_all_hosts);
+    names.filter_map(|name| name.rsplit_once(':')?.1.parse().ok())
+}
+
+/// `ip` with each port, in order and without repetition.
+fn at_ports(ip: IpAddr, ports: impl Iterator<Item = u16>) -> Vec<SocketAddr> {
+    let mut seen = BTreeSet::new();
+    ports.filter(|port| seen.insert(*port)).map(|port| SocketAddr::new(ip, port)).collect()
 }
 
 /// Reads `host:first-last`. `None` for any other form.

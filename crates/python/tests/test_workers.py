@@ -45,6 +45,17 @@ async def test_the_seed_port_stays_open_after_its_worker_is_replaced(tcp_only):
     assert not is_listening(seed)
 
 
+async def test_the_first_worker_takes_the_port_of_a_name_that_does_not_list_its_host_yet():
+    port = free_address().split(":")[1]
+    ticket = headcount.new_ticket(cluster="shop", seeds=f"later.invalid:{port}")
+    for bind in (None, f"127.0.0.1:{int(port) - 20}-{port}"):
+        options = {"ticket": ticket, "bootstrap_expect": 1, "bind": bind}
+        async with Node(**options) as first, Node(**options) as second:
+            assert first.address.endswith(f":{port}") and not second.address.endswith(f":{port}")
+    async with Node(ticket=ticket) as node:
+        assert not node.address.endswith(f":{port}"), "the name may be that of an agent on this host"
+
+
 async def test_separate_clusters_merge_through_a_seed_port_that_was_taken_over():
     seed = free_address()
     options = {"cluster": "shop", "detection_time": 1}

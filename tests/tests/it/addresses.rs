@@ -405,6 +405,11 @@ fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
             members.filter(|(_, status, at)| status == "alive" && at.starts_with("10.99.")).count()
                 == 9
         });
+        for agent in &agents[1..] {
+            let log = agent.log();
+            let (before, _) = log.split_once("has moved from 172.18.").expect(&log);
+            assert!(!before.contains("joined the cluster through"), "{log}");
+        }
     });
 }
 

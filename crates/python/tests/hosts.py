@@ -6,6 +6,8 @@ machine's own network.
 
 import subprocess
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -17,6 +19,7 @@ response = connection.getresponse()
 print(response.status, response.read().decode())
 """
 _HOSTS_FILE_BYTES = 1024
+_DNS_LAG_S = 5
 
 
 class Namespace:
@@ -34,7 +37,7 @@ class Namespace:
 
 
 class Network:
-    """Host 7 is called h7 and has the address 10.0.0.7. The DNS name lists the hosts that exist."""
+    """Host 7 is called h7 and has the address 10.0.0.7. The DNS name lists the hosts that existed 5 s ago."""
 
     def __init__(self, stack: ExitStack, directory: Path, dns_name: str) -> None:
         self.hosts: dict[int, Namespace] = {}
@@ -42,6 +45,7 @@ class Network:
         self._dns_name = dns_name
         self._hosts_file = directory / "hosts"
         self._hosts_file.touch()
+        self._registry = stack.enter_context(ThreadPoolExecutor(1))
         self._switch = Namespace(stack)
         self._switch.run("ip", "link", "add", "switch", "up", "type", "bridge")
         self._switch.run("ip", "address", "add", "10.0.0.250/24", "dev", "switch")
@@ -75,6 +79,10 @@ class Network:
 
     def _update_dns(self) -> None:
         lines = ["127.0.0.1 localhost", *(f"10.0.0.{number} {self._dns_name}" for number in self.hosts)]
+        self._registry.submit(self._write_hosts_file, time.monotonic() + _DNS_LAG_S, lines)
+
+    def _write_hosts_file(self, due: float, lines: list[str]) -> None:
+        time.sleep(max(0, due - time.monotonic()))
         # In place because of the bind mounts, and at one length so that no lookup finds an empty file.
         with self._hosts_file.open("r+") as file:
             file.write("\n".join(lines).ljust(_HOSTS_FILE_BYTES, "\n"))

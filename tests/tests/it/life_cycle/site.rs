@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::sync::mpsc::{self, Sender};
+use std::thread;
+use std::time::{Duration, Instant};
 
 use headcount_tests::{Agent, Host, Namespace, eventually, headcount, program, signal_all};
 use serde_json::Value;
@@ -25,6 +27,9 @@ const HOSTS: [(&str, &str); 7] = [
 /// Each job of the example `workers` takes a step within this time.
 const STEP_TIME: Duration = Duration::from_millis(5_500);
 
+/// The DNS name lists a new host, and drops an old one, this late.
+const DNS_LAG: Duration = Duration::from_secs(5);
+
 /// The keys that each check writes to the cache, or requests from the service.
 const KEYS_PER_CHECK: usize = 30;
 
@@ -38,6 +43,8 @@ pub(super) struct Site {
     ticket: String,
     dns_name: String,
     in_dns: BTreeSet<&'static str>,
+    /// Takes the next text of /etc/hosts, and when to write it.
+    registry: Sender<(Instant, String)>,
     /// The keys whose writes the cache has acknowledged.
     cached: Vec<String>,
 }
@@ -48,6 +55,18 @@ fn ip(host: &str) -> &'static str {
 
 fn run(command: &mut Command) {
     assert!(command.status().expect("it runs").success(), "{command:?}");
+}
+
+fn start_registry(hosts_file: PathBuf) -> Sender<(Instant, String)> {
+    let (registry, changes) = mpsc::channel::<(Instant, String)>();
+    thread::spawn(move || {
+        for (due, text) in changes {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            // The folder is gone if the test has ended.
+            let _ = fs::write(&hosts_file, text);
+        }
+    });
+    registry
 }
 
 impl Site {
@@ -72,6 +91,7 @@ impl Site {
             executable,
             instances: BTreeMap::new(),
             hosts,
+            registry: start_registry(folder.path().join("hosts")),
             folder,
             ticket,
             dns_name: dns_name.to_owned(),
@@ -88,7 +108,7 @@ impl Site {
         self.instances.get_mut(host).expect("it runs")
     }
 
-    /// Lists new hosts in the DNS, and starts their instances.
+    /// Registers new hosts for the DNS, and starts their instances.
     pub(super) fn add(&mut self, hosts: &[&'static str]) {
         self.in_dns.extend(hosts);
         self.publish_dns();
@@ -252,6 +272,7 @@ impl Site {
 
     fn publish_dns(&self) {
         let records = self.in_dns.iter().map(|host| format!("{} {}\n", ip(host), self.dns_name));
-        fs::write(self.folder.path().join("hosts"), String::from_iter(records)).expect("a file");
+        let change = (Instant::now() + DNS_LAG, String::from_iter(records));
+        self.registry.send(change).expect("the registry runs");
     }
 }

@@ -446,6 +446,8 @@ fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
         for (flags, keys, ip) in [
             ("--bind web", &*key, OLD),
             ("--advertise web", &key, OLD),
+            ("--advertise only", &key, OLD),
+            ("--advertise localhost", &key, "127.0.0.1"),
             ("--bind web", "plain", "127.0.1.1"),
             ("--bind localhost", &key, "127.0.0.1"),
             ("--bind only --advertise web", &key, "127.0.1.1"),

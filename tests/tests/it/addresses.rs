@@ -172,6 +172,23 @@ fn a_sole_agent_and_its_session_leave_a_closed_vpn_and_move_back() {
 }
 
 #[test]
+fn a_sole_agent_with_a_session_does_not_follow_the_default_route_to_a_new_vpn() {
+    check("a_sole_agent_with_a_session_does_not_follow_the_default_route_to_a_new_vpn", |net| {
+        let [laptop] = net.hosts([("three", OLD)]);
+        let sockets = tempfile::tempdir().expect("a directory");
+        let agent = start_on_vpn(&laptop, &sockets);
+        agent.put_session("job", &json!({"ttl": "10m"}));
+        await_alive(&agent, "job", OLD);
+        close_vpn(&laptop);
+        await_alive(&agent, "job", WIRELESS);
+
+        laptop.shell("ip address add 10.8.0.1/24 dev eth0; ip route add default via 10.8.0.254");
+        Agent::await_probes(std::slice::from_ref(&agent), 10);
+        assert!(!agent.log().contains("to 10.8.0.1"), "{}", agent.log());
+    });
+}
+
+#[test]
 fn an_agent_that_starts_before_its_network_leaves_loopback() {
     check("an_agent_that_starts_before_its_network_leaves_loopback", |net| {
         let site = Site::new(net, &[]);

@@ -63,6 +63,8 @@ mod rolling_upgrade;
 #[cfg(all(feature = "release-tests", target_os = "linux"))]
 mod routines;
 #[cfg(feature = "system-tests")]
+mod seed_names;
+#[cfg(feature = "system-tests")]
 mod seed_recipe;
 #[cfg(feature = "system-tests")]
 mod situations;

@@ -2,7 +2,7 @@
 
 pub(crate) mod address_watch;
 pub(crate) mod advertise;
-mod interfaces;
+pub(crate) mod interfaces;
 mod schedule;
 pub(crate) mod seeds;
 mod source;

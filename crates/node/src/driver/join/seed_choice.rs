@@ -187,7 +187,14 @@ mod tests {
     /// The ports below `configured` are configured, and the others are remembered.
     fn seeds(all: u16, configured: u16, complete: bool) -> ResolvedSeeds {
         let (all, configured) = (ports(0..all), ports(0..configured));
-        ResolvedSeeds { fresh: all.clone(), all, configured, unresolved: Vec::new(), complete }
+        ResolvedSeeds {
+            fresh: all.clone(),
+            all,
+            configured,
+            names: Default::default(),
+            unresolved: Vec::new(),
+            complete,
+        }
     }
 
     fn begin(random_seed: u64, seeds: &ResolvedSeeds) -> (SeedSearch, Instant) {

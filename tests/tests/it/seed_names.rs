@@ -1,0 +1,39 @@
+//! Agents whose seed is one DNS name.
+
+use headcount_tests::{Agent, Host, Namespace, eventually, in_namespace, program, request};
+use tempfile::TempDir;
+
+fn check(test: &str, body: impl FnOnce(&Namespace, &TempDir)) {
+    program(); // A build may need the network.
+    in_namespace(test, |net| body(net, &tempfile::tempdir().expect("a directory")));
+}
+
+/// Starts an agent on a host for which the seed's name has the addresses `listed`.
+fn start(host: &Host, name: &str, sockets: &TempDir, listed: &[&str], flags: &[&str]) -> Agent {
+    let lines = String::from_iter(listed.iter().map(|ip| format!("{ip} jobs.test\\n")));
+    host.shell(&format!("printf '{lines}' >/run/hosts; mount --bind /run/hosts /etc/hosts"));
+    let mut command = host.command(program());
+    command.args(["agent", "--plain", "--name", name, "--period", "200ms", "--http", "off"]);
+    command.args(["--seed", "jobs.test", "--bootstrap-expect", "1"]).args(flags);
+    command.env("RESOLV_MULTI", "on").arg("--socket").arg(sockets.path().join(name));
+    Agent::spawn(name, command)
+}
+
+fn is_ready(agent: &Agent) -> bool {
+    request(&agent.api(), "GET", "/readyz", "").0 == 200
+}
+
+#[test]
+fn a_first_agent_does_not_wait_for_its_own_address_of_the_other_family() {
+    check("a_first_agent_does_not_wait_for_its_own_address_of_the_other_family", |net, sockets| {
+        let [one, two] = net.hosts([("one", "10.99.0.1"), ("two", "10.99.0.2")]);
+        one.shell("ip address add fd00::1/64 dev eth0 nodad");
+        let flags = ["--bind", "10.99.0.1"];
+        let first = start(&one, "a", sockets, &["10.99.0.1", "fd00::1"], &flags);
+        eventually("it starts the cluster", || is_ready(&first));
+
+        let second = start(&two, "b", sockets, &["10.99.0.2", "fd00::9"], &[]);
+        eventually("it tries the other host", || second.log().contains("through [fd00::9]"));
+        assert!(!is_ready(&second));
+    });
+}

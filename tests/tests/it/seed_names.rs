@@ -23,6 +23,12 @@ fn is_ready(agent: &Agent) -> bool {
     request(&agent.api(), "GET", "/readyz", "").0 == 200
 }
 
+/// The report in one line.
+fn doctor(host: &Host, agent: &Agent) -> String {
+    let report = host.headcount(&["doctor", "--agent", &agent.api()]).stdout;
+    Vec::from_iter(String::from_utf8_lossy(&report).split_whitespace()).join(" ")
+}
+
 #[test]
 fn a_first_agent_does_not_wait_for_its_own_address_of_the_other_family() {
     check("a_first_agent_does_not_wait_for_its_own_address_of_the_other_family", |net, sockets| {
@@ -35,5 +41,22 @@ fn a_first_agent_does_not_wait_for_its_own_address_of_the_other_family() {
         let second = start(&two, "b", sockets, &["10.99.0.2", "fd00::9"], &[]);
         eventually("it tries the other host", || second.log().contains("through [fd00::9]"));
         assert!(!is_ready(&second));
+    });
+}
+
+#[test]
+fn a_pass_through_balancer_starts_no_cluster_and_is_reported() {
+    check("a_pass_through_balancer_starts_no_cluster_and_is_reported", |net, sockets| {
+        let [one, two] = net.hosts([("one", "10.99.0.1"), ("two", "10.99.0.2")]);
+        for host in [&one, &two] {
+            host.shell("ip route add local 10.99.0.100/32 dev eth0 scope host");
+        }
+        let behind = start(&one, "a", sockets, &["10.99.0.100"], &[]);
+        assert_eq!(behind.gossip, "10.99.0.1:7946");
+        eventually("doctor names it", || doctor(&one, &behind).contains("pass-through"));
+        assert!(!is_ready(&behind));
+
+        let listed = start(&two, "b", sockets, &["10.99.0.100", "10.99.0.2"], &[]);
+        eventually("a host that the name lists starts the cluster", || is_ready(&listed));
     });
 }

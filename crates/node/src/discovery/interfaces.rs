@@ -122,6 +122,15 @@ pub(crate) fn is_present(address: SocketAddr) -> bool {
     is_own_source(address).unwrap_or(false)
 }
 
+/// Whether the host takes this address for its own, although no interface has it. The hosts behind a
+/// pass-through load balancer have such a local route, so each of them reaches only itself there.
+pub(crate) fn is_pass_through(address: SocketAddr) -> bool {
+    let ip = address.ip().to_canonical();
+    is_routable(ip)
+        && is_present(address)
+        && if_addrs::get_if_addrs().is_ok_and(|all| all.iter().all(|it| it.ip() != ip))
+}
+
 fn is_own_source(address: SocketAddr) -> io::Result<bool> {
     // A host may allow binding to any address (`ip_nonlocal_bind`). With IPv4, it still finds no
     // route from a foreign one. With IPv6, it chooses the destination as the source only if it has

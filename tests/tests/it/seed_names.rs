@@ -60,3 +60,15 @@ fn a_pass_through_balancer_starts_no_cluster_and_is_reported() {
         eventually("a host that the name lists starts the cluster", || is_ready(&listed));
     });
 }
+
+#[test]
+fn doctor_says_to_remove_a_dead_host_from_the_name_and_not_the_seed() {
+    check("doctor_says_to_remove_a_dead_host_from_the_name_and_not_the_seed", |net, sockets| {
+        let [host] = net.hosts([("two", "10.99.0.2")]);
+        let agent = start(&host, "b", sockets, &["10.99.0.1", "10.99.0.2"], &[]);
+        eventually("doctor names the address", || doctor(&host, &agent).contains("10.99.0.1:7946"));
+        let report = doctor(&host, &agent);
+        assert!(report.contains("remove it from the DNS name jobs.test"), "{report}");
+        assert!(!report.contains("remove all seeds"), "{report}");
+    });
+}

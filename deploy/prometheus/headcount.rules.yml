@@ -71,8 +71,9 @@ groups:
           summary: "{{ $labels.job }}: a group may be unable to fail over: {{ $labels.kind }}"
           description: "`headcount doctor` on the hosts of the group says what to do."
 
+      # A seed that cannot reach its own public address has the note too, but its peers do not.
       - alert: HeadcountNoSeedLeft
-        expr: max by (job) (headcount_notes{kind="no_seed"}) > 0
+        expr: sum by (job) (headcount_notes{kind="no_seed"}) > 1 or min by (job) (headcount_notes{kind="no_seed"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -168,6 +168,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="HeadcountStillPaused"}', value: 1}
 
+  - name: the note on seeds raises a warning for the only agent, but not for one among several
+    interval: 1m
+    input_series:
+      - {series: 'up{job="headcount", instance="a"}', values: '1x20'}
+      - {series: 'headcount_notes{job="headcount", instance="a", kind="no_seed"}', values: '1x20'}
+      - {series: 'headcount_notes{job="headcount", instance="b", kind="no_seed"}', values: '0x20'}
+      - {series: 'headcount_notes{job="single", instance="c", kind="no_seed"}', values: '1x20'}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="HeadcountNoSeedLeft", job="single"}', value: 1}
+
   - name: notes on seeds and voters raise one warning each after 15 minutes, and a stale ticket none
     interval: 1m
     input_series:

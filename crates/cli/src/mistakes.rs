@@ -1,7 +1,6 @@
 //! Warnings about arguments that are valid, but probably not what the user meant.
 
 use clap::ArgMatches;
-use headcount::lookup::octal_warning;
 
 use crate::{input, output};
 
@@ -23,11 +22,6 @@ pub(crate) fn warn_about_tags(matches: &ArgMatches) {
         tags.filter_map(|(key, value)| tag_warning(&key, &value)).for_each(warn);
         warn_about_tags(command);
     }
-}
-
-/// Warns about seeds with leading zeros.
-pub(crate) fn warn_about_seeds(seeds: &[String]) {
-    seeds.iter().filter_map(|seed| octal_warning(seed)).for_each(warn);
 }
 
 /// Warns if a new ticket, with its line break, is too long for `--ticket-file`.

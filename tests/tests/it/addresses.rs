@@ -431,20 +431,6 @@ fn agents_move_to_the_network_of_a_seed_name_that_resolves_late() {
 }
 
 #[test]
-fn a_silent_ipv6_seed_without_brackets_gets_a_hint_to_add_them() {
-    check("a_silent_ipv6_seed_without_brackets_gets_a_hint_to_add_them", |net| {
-        let [host] = net.hosts([("three", OLD)]);
-        let sockets = tempfile::tempdir().expect("a directory");
-        let agent = start(&host, "c", &sockets, &["--seed", "fd00::10:1"]);
-        eventually("the log and doctor show the brackets", || {
-            let doctor = host.headcount(&["doctor", "--agent", &agent.api()]).stdout;
-            let texts = [agent.log(), String::from_utf8_lossy(&doctor).into_owned()];
-            texts.iter().all(|text| text.contains("[fd00::10:1]"))
-        });
-    });
-}
-
-#[test]
 fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
     check("a_name_with_a_loopback_address_gives_its_other_address_or_a_problem", |net| {
         let ([host], folder) = (net.hosts([("web", OLD)]), tempfile::tempdir().unwrap());

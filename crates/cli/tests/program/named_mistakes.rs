@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use headcount::keys::Ticket;
 use headcount_tests::{Agent, assert_refused, eventually, headcount};
 
 #[test]
@@ -26,48 +27,62 @@ fn lead_refuses_a_timeout_of_zero_for_any_hook() {
 
 #[test]
 fn an_agent_on_loopback_names_the_seed_that_counts_as_remote() {
-    let agent = ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--socket", "off"];
     let flags = ["--seed", "localhost:9", "--seed", "127.1:9"];
-    assert_refused(&[&agent[..], &flags].concat(), &[r#"the seed "127.1:9" counts"#, "--plain"]);
+    assert_refused(&[&AGENT[..], &flags].concat(), &[r#"the seed "127.1:9" counts"#, "--plain"]);
 
     let file = tempfile::NamedTempFile::new().expect("a file");
     let path = file.path().display().to_string();
     fs::write(&file, "127.0.0.1\n- 127.0.0.1:9\n").expect("a file");
     let named = format!(r#"the seed "-:7946" in {path} counts"#);
-    assert_refused(&[&agent[..], &["--seed-file", &path]].concat(), &[&named]);
+    assert_refused(&[&AGENT[..], &["--seed-file", &path]].concat(), &[&named]);
+}
+
+const AGENT: [&str; 7] =
+    ["agent", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--socket", "off"];
+
+#[test]
+fn an_ambiguous_address_is_refused_with_both_spellings() {
+    for (address, spellings) in
+        [("127.000.000.010", ["127.0.0.10", "127.0.0.8"]), ("::1:5", ["[::1]:5", "[::1:5]"])]
+    {
+        for flag in ["--seed", "--observe"] {
+            assert_refused(&[&AGENT[..], &[flag, address]].concat(), &spellings);
+        }
+        assert_refused(&["agent", "--bind", address], &spellings);
+        assert_refused(&["join", address], &spellings);
+        assert_refused(&["members", "--agent", address], &spellings);
+        assert_refused(&["ticket", "--new", "--seed", address], &spellings);
+    }
+    assert_refused(&[&AGENT[..], &["--advertise", "127.0.0.010"]].concat(), &["127.0.0.8"]);
 }
 
 #[test]
-fn octal_seeds_and_lists_that_are_one_value_get_a_warning_and_are_no_problem() {
-    let lists = ["--tag", "role=api,rack=3", "--tag", "ports=80,443", "--voter", "a,b"];
-    let first = Agent::start("a,b", &lists);
-    let seed = first.gossip.replace("127.", "0177.");
-    let second = Agent::start("c", &["--plain", "--voter", "a,b", "--seed", &seed]);
-    eventually("the seed works", || second.members().len() == 2);
-    let octal = format!("the seed {seed:?} has a number with a leading zero");
-    for (agent, warning) in [
-        (&first, r#"the tag "role" is taken to have the one value "api,rack=3""#),
-        (&first, r#"the voter "a,b" is taken as one name"#),
-        (&second, &octal),
-    ] {
-        eventually(warning, || agent.log().matches(warning).count() == 1);
-        let doctor = || headcount(&["doctor", "--agent", &agent.http]).code;
-        eventually("doctor finds no problem", || doctor() == Some(0));
+fn only_the_ambiguous_entry_of_a_seed_source_or_a_ticket_is_skipped() {
+    let (wrong, right) = (Agent::start("wrong", &[]), Agent::start("right", &[]));
+    let padded = wrong.gossip.replace("127.", "0177.");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&file, format!("{padded}\n{}\n", right.gossip)).expect("a file");
+    let path = file.path().display().to_string();
+    let command = format!("cat {path}");
+    let is_reported = |agent: &Agent| {
+        headcount(&["doctor", "--agent", &agent.http]).stdout.contains(&wrong.gossip)
+    };
+    for (name, source) in [("a", ["--seed-file", &path]), ("b", ["--seed-command", &command])] {
+        let agent = Agent::start(name, &[&source[..], &["--plain"]].concat());
+        eventually("it joins", || right.members().iter().any(|(member, ..)| member == name));
+        eventually("doctor names the entry", || is_reported(&agent));
     }
-    assert!(!first.log().contains(r#"the tag "ports""#));
+    assert_eq!(wrong.members().len(), 1);
 
-    for (command, warning) in [
-        (&["join", &seed][..], octal.as_str()),
-        (&["tag", "set", "x=1,y=2"], "one value"),
-        (&["members", "--tag", "x=1,y=2"], "one value"),
-    ] {
-        let ended = headcount(&[command, &["--agent", &second.http]].concat());
-        assert!(ended.code == Some(0) && ended.stderr.contains(warning), "{}", ended.stderr);
-    }
+    let mut ticket: Ticket = headcount(&["ticket", "--new"]).stdout.trim().parse().unwrap();
+    ticket.seeds = vec![padded];
+    fs::write(&file, ticket.to_text()).expect("a file");
+    let agent = Agent::start("c", &["--ticket-file", &path]);
+    eventually("doctor names the ticket's seed", || is_reported(&agent));
 }
 
 #[test]
-fn a_new_ticket_gets_a_warning_if_it_is_too_long_or_has_an_octal_seed() {
+fn a_new_ticket_gets_a_warning_if_it_is_too_long() {
     let warnings = |seeds: &str| {
         let ended = headcount(&["ticket", "--new", "--seed", seeds]);
         assert!(ended.code == Some(0) && ended.stdout.starts_with("hc1_"), "{}", ended.stderr);
@@ -75,6 +90,5 @@ fn a_new_ticket_gets_a_warning_if_it_is_too_long_or_has_an_octal_seed() {
     };
     let many = Vec::from_iter((1..1_000).map(|port| format!("seeds.example.org:{port}")));
     assert!(warnings(&many.join(",")).contains("too long for --ticket-file"));
-    assert!(warnings("0177.0.0.1").contains("octal"));
     assert_eq!(warnings(&many[..100].join(",")), "");
 }

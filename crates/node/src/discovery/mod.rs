@@ -79,7 +79,8 @@ pub(crate) fn with_port(seed: &str) -> Result<String, String> {
     // problem.
     let has_port =
         matches!(seed.rsplit_once(':').map(|(_, port)| port.parse::<u16>()), Some(Ok(1..)));
-    text::host_port(seed).or_else(|problem| has_port.then(|| seed.to_owned()).ok_or(problem))
+    let is_kept = has_port && text::ambiguity(text::clean(seed)).is_none();
+    text::host_port(seed).or_else(|problem| is_kept.then(|| seed.to_owned()).ok_or(problem))
 }
 
 /// Applies [`with_port`] to each seed.
@@ -104,7 +105,7 @@ mod tests {
         for seed in [":7", "http://a:7", "a b:7", "a:1,b:7", "a:b:7"] {
             assert_eq!(with_port(seed).as_deref(), Ok(seed));
         }
-        assert_eq!(with_port("::1:7001").as_deref(), Ok("[::1]:7001"));
+        assert!(with_port("::1:7001").is_err() && with_port("10.0.0.010:7").is_err());
         assert_eq!(with_port("fd00::5").as_deref(), Ok("[fd00::5]:7946"));
         assert_eq!(with_port("dns+a:7").as_deref(), Ok("a:7"));
     }

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use super::clean;
+use super::{ambiguity, clean};
 
 /// The port of a member whose address is given without one.
 pub const DEFAULT_PORT: u16 = 7946;
@@ -30,7 +30,7 @@ pub struct Address<'a> {
 
 impl<'a> Address<'a> {
     /// Parses an address. Where both readings are valid, as in `::1:7001`, the last group is the
-    /// port.
+    /// port. [`host_port`] and [`with_defaults`] refuse such an address.
     ///
     /// # Errors
     /// Says what is wrong. The caller adds an example that suits its option.
@@ -104,6 +104,7 @@ pub(crate) fn join(host: &str, port: u16) -> String {
 /// Says what is wrong, and what to write.
 pub fn with_defaults(text: &str, default: SocketAddr) -> Result<String, String> {
     let fix = "write ip:port, ip or :port, for example 127.0.0.1:8000";
+    ambiguity(clean(text)).map_or(Ok(()), Err)?;
     let Address { host, port } =
         Address::parse(text).map_err(|problem| format!("{problem}; {fix}"))?;
     match (host, port) {
@@ -128,7 +129,7 @@ pub fn host_port(text: &str) -> Result<String, String> {
     let address = match Address::parse(text) {
         // No member has port 0, so `fd00::1:0` has only one reading.
         Ok(Address { port: Some(0), .. }) => Address::parse_ip_first(text),
-        parsed => parsed,
+        parsed => ambiguity(text).map_or(Ok(parsed), Err)?,
     };
     match address.map_err(|problem| format!("{problem}; {fix}"))? {
         Address { port: Some(0), .. } => {
@@ -160,7 +161,6 @@ mod tests {
             ("::1", "[::1]:7946"),
             ("::", "[::]:7946"),
             (":::2", "[::]:2"),
-            ("::1:7001", "[::1]:7001"),
             ("fd00::1:31000", "[fd00::1]:31000"),
             ("fd00::1:a", "[fd00::1:a]:7946"),
             ("1:2:3:4:5:6:7:8", "[1:2:3:4:5:6:7:8]:7946"),
@@ -177,6 +177,8 @@ mod tests {
         for (typed, cause) in [
             ("", "no host"),
             (":", "no port"),
+            ("::1:7001", "ambiguous"),
+            (" '10.0.0.010' ", "ambiguous"),
             ("host:", "no port"),
             ("host:65536", "no port"),
             ("[host]:1", "no host"),
@@ -202,7 +204,7 @@ mod tests {
             (":1", "0.0.0.0:9", "0.0.0.0:1"),
             (":0", "127.0.0.1:9", "127.0.0.1:0"),
             (":1", "[::]:9", "[::]:1"),
-            ("::1:0", "0.0.0.0:9", "[::1]:0"),
+            ("[::1]:0", "0.0.0.0:9", "[::1]:0"),
             ("0:1", "0.0.0.0:9", "0:1"),
         ] {
             let default = default.parse().expect("an address");

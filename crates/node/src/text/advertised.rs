@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use super::address::{Address, INTERFACE_PREFIX};
+use super::ambiguous::zero_padded;
 use super::clean;
 
 const NO_PORT: &str = "and set the port in the bind address";
@@ -35,6 +36,7 @@ impl<'a> Advertised<'a> {
     /// Says what is wrong, and what to write.
     pub fn parse(text: &'a str) -> Result<Advertised<'a>, String> {
         let text = clean(text);
+        zero_padded(text).map_or(Ok(()), Err)?;
         match (text.strip_prefix(INTERFACE_PREFIX), text.split_once('/')) {
             // `interface:7946` is a host with that name.
             (Some(name), _) if name.parse::<u16>().is_err() => interface(name).map(Self::Network),

@@ -2,6 +2,7 @@
 
 mod address;
 mod advertised;
+mod ambiguous;
 mod redact;
 
 use std::fs::File;
@@ -13,6 +14,8 @@ use encoding_rs::UTF_8;
 pub(crate) use address::join;
 pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
 pub use advertised::{Advertised, Network};
+#[doc(hidden)]
+pub use ambiguous::ambiguity;
 #[doc(hidden)]
 pub use redact::{redact, spare};
 

@@ -77,7 +77,11 @@ impl Target {
             query: uri.query().map(str::to_owned),
             authorization: credentials.map(basic_authorization),
         });
-        Ok(Target { address: format!("{}:{port}", authority.host()), http })
+        let address = format!("{}:{port}", authority.host());
+        match headcount::text::ambiguity(&address) {
+            Some(problem) => Err(format!("has an address that {problem}")),
+            None => Ok(Target { address, http }),
+        }
     }
 }
 
@@ -132,6 +136,7 @@ mod tests {
             ("redis://db:6379", "write http://"),
             ("http://db/a secret", "write http://"),
             ("http://:80/", "no host"),
+            ("tcp://10.0.0.010:80", "10.0.0.8:80"),
             ("http://db:0/", "port"),
             ("http://db:65536/", "port"),
             ("http://db:secret/", "port"),

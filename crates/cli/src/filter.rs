@@ -5,7 +5,7 @@ use headcount::text;
 use headcount::view::MemberView;
 
 use crate::assessment::State;
-use crate::input;
+use crate::{input, tag};
 
 /// Which members to select. A member must meet every condition.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -15,7 +15,7 @@ pub(crate) struct Filter {
     statuses: Vec<Status>,
 
     /// Selects members with this tag; if repeated, with all of them
-    #[arg(long = "tag", value_name = "KEY[=VALUE]")]
+    #[arg(long = "tag", value_name = "KEY[=VALUE]", value_parser = tag::filter)]
     tags: Vec<String>,
 
     /// Selects members in this zone; if repeated, in any of them
@@ -49,7 +49,10 @@ impl Filter {
                     .push(Status::from_str(&value, false).map_err(
                         |_| "the status is unknown; use alive, suspect, failed or left",
                     )?),
-                "tag" => filter.tags.push(value),
+                "tag" => match tag::ambiguity(&value, "tag=") {
+                    Some(problem) => return Err(format!("the tag {problem}")),
+                    None => filter.tags.push(value),
+                },
                 "zone" => filter.zones.push(value),
                 "serving" if value.is_empty() => filter.serving = Some(true),
                 "serving" => {
@@ -117,7 +120,7 @@ pub(crate) fn has_tag(member: &MemberView, tag: &str) -> bool {
     let has = |key: &str, value: &str| member.tags.get(key).is_some_and(|it| it == value);
     match tag.split_once('=') {
         Some((key, value)) => {
-            has(key, value) || input::tag(tag).is_ok_and(|(key, value)| has(&key, &value))
+            has(key, value) || tag::of_word(tag).is_ok_and(|(key, value)| has(&key, &value))
         }
         None => member.tags.contains_key(tag) || member.tags.contains_key(text::clean(tag)),
     }

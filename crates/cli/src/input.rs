@@ -113,16 +113,6 @@ pub fn boolean(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Parses a tag: `key=value`.
-pub fn tag(text: &str) -> Result<(String, String), String> {
-    match text::clean(text).split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => {
-            Ok((key.trim().to_owned(), text::clean(value).to_owned()))
-        }
-        _ => Err("is not a tag; write key=value, for example role=api".to_owned()),
-    }
-}
-
 /// Checks a member's name.
 pub fn name(text: &str) -> Result<String, String> {
     Name::new(text)
@@ -166,8 +156,6 @@ mod tests {
         assert_eq!(address(" \"127.0.0.1:80\""), Ok(local));
         assert_eq!(duration("5S"), Ok(Duration::from_secs(5)));
         assert_eq!(duration("200MS"), Ok(Duration::from_millis(200)));
-        assert_eq!(tag("role = api"), Ok(("role".to_owned(), "api".to_owned())));
-        assert_eq!(tag("'role=the api'"), Ok(("role".to_owned(), "the api".to_owned())));
     }
 
     #[test]
@@ -188,13 +176,6 @@ mod tests {
         }
         assert!(observe("web-1:1").is_err_and(|error| error.contains("ip:port")));
         assert!(node(":0").is_err_and(|error| error.contains("1 to 65535")));
-    }
-
-    #[test]
-    fn a_tag_is_a_key_and_a_value() {
-        assert_eq!(tag("role=api=2"), Ok(("role".to_owned(), "api=2".to_owned())));
-        assert_eq!(tag("role="), Ok(("role".to_owned(), String::new())));
-        assert!(tag("=api").is_err() && tag("role").is_err());
     }
 
     #[test]

@@ -87,13 +87,13 @@ crates/arbiter/src
 crates/cli/src
     help local ui
     agent commands lead messaging report sim watch
-    client filter mistakes runner
+    client filter runner
     show
     assessment
     api
     output
     child log_queue signals
-    failure input main version
+    failure input main tag version
 
 crates/failover/src
     service watch

@@ -3,9 +3,9 @@
 use headcount::Serving;
 use headcount::text::escape_controls;
 
-use crate::input;
 use crate::local::action::{Action, Verb};
 use crate::local::impairment::LinkChange;
+use crate::{input, tag};
 
 const SEPARATORS: [char; 3] = [' ', '\t', ','];
 
@@ -82,7 +82,7 @@ impl Command {
             ("delay", _) => link(name, words, LinkChange::delay)?,
             ("drain", 1..) => Command::Serve { nodes: words, serving: Serving::Draining },
             ("undrain", 1..) => Command::Serve { nodes: words, serving: Serving::Serving },
-            ("tag", _) => tag(rest).ok_or_else(|| misuse(name))?,
+            ("tag", _) => tag(rest)?,
             ("views", _) => {
                 return Err(
                     "views takes no nodes; for one node's view, type members NODE".to_owned()
@@ -129,12 +129,18 @@ fn link(
 }
 
 /// Only blanks separate tags, since a value may have commas.
-fn tag(text: &str) -> Option<Command> {
+fn tag(text: &str) -> Result<Command, String> {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let (nodes, tags) = words.split_at(words.iter().position(|word| word.contains('='))?);
-    let tags = tags.iter().map(|tag| input::tag(tag).ok()).collect::<Option<_>>()?;
+    let first_tag =
+        words.iter().position(|word| word.contains('=')).ok_or_else(|| misuse("tag"))?;
+    let (nodes, tags) = words.split_at(first_tag);
+    let parse = |word: &&str| match tag::ambiguity(word, "") {
+        Some(problem) => Err(format!("{word:?} {problem}")),
+        None => tag::of_word(word).map_err(|_| misuse("tag")),
+    };
+    let tags = tags.iter().map(parse).collect::<Result<_, _>>()?;
     let nodes = words_of(&nodes.join(" "));
-    (!nodes.is_empty()).then_some(Command::Tag { nodes, tags })
+    (!nodes.is_empty()).then_some(Command::Tag { nodes, tags }).ok_or_else(|| misuse("tag"))
 }
 
 /// The name and the usage of each command.

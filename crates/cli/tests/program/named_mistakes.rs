@@ -82,6 +82,23 @@ fn only_the_ambiguous_entry_of_a_seed_source_or_a_ticket_is_skipped() {
 }
 
 #[test]
+fn a_tag_that_may_be_two_is_refused_and_a_quoted_value_is_kept() {
+    let (two, one) = ("role=api,rack=3", r#"'role="api,rack=3"'"#);
+    assert_refused(&[&AGENT[..], &["--tag", two]].concat(), &["--tag role=api --tag rack=3", one]);
+    assert_refused(&["tag", "set", two], &["role=api rack=3", one]);
+    for command in [&["members"][..], &["watch"], &["owner", "key"]] {
+        assert_refused(&[command, &["--tag", two]].concat(), &["--tag role=api --tag rack=3", one]);
+    }
+
+    let quoted = r#"dn="CN=a,O=b""#;
+    let agent = Agent::start("a", &["--tag", quoted]);
+    assert_eq!(agent.get("/v1/tags")["dn"], "CN=a,O=b");
+    let selected = headcount(&["members", "--json", "--tag", quoted, "--agent", &agent.http]);
+    assert!(selected.stdout.contains("CN=a,O=b"), "{}", selected.stderr);
+    assert_eq!(agent.send("GET", "/v1/members?tag=dn=CN=a,O=b", "").0, 400);
+}
+
+#[test]
 fn a_new_ticket_gets_a_warning_if_it_is_too_long() {
     let warnings = |seeds: &str| {
         let ended = headcount(&["ticket", "--new", "--seed", seeds]);

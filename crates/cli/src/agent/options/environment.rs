@@ -13,6 +13,7 @@ use crate::agent::log;
 use crate::agent::options::Args;
 use crate::api::{AGENT_VARIABLE, KEYS_VARIABLE, TICKET_VARIABLE};
 use crate::failure::Failure;
+use crate::tag;
 
 const PREFIX: &str = "HEADCOUNT_";
 
@@ -77,7 +78,11 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
             (_, inner) => inner,
         };
         let values: Vec<&str> = match argument.get_action() {
-            ArgAction::Append => text.split(',').map(str::trim).filter(|v| !v.is_empty()).collect(),
+            ArgAction::Append => {
+                let parts =
+                    if flag == "tag" { tag::split(text) } else { text.split(',').collect() };
+                parts.into_iter().map(str::trim).filter(|part| !part.is_empty()).collect()
+            }
             _ => vec![text],
         };
         for value in values {
@@ -140,6 +145,12 @@ mod tests {
         let tags = [("role", "api"), ("rack", "3")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!(options.tag, tags);
         assert_eq!(options.voter, ["x", "y"]);
+    }
+
+    #[test]
+    fn a_quoted_value_of_a_tag_keeps_its_commas() {
+        let tags = [("dn", "CN=a,O=b"), ("rack", "3")].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        assert_eq!(options([("HEADCOUNT_TAG", r#"dn="CN=a,O=b",rack=3"#)]).tag, tags);
     }
 
     #[test]

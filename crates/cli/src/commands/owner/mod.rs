@@ -26,7 +26,7 @@ pub(crate) struct Args {
 
     /// Selects members with this tag; if repeated, with all of them. The selection must equal the
     /// service's. Default: all members
-    #[arg(long = "tag", value_name = "KEY[=VALUE]")]
+    #[arg(long = "tag", value_name = "KEY[=VALUE]", value_parser = crate::tag::filter)]
     tags: Vec<String>,
 
     /// Lists up to this many replicas of each key, spread over the zones. The first is the owner

@@ -1,0 +1,119 @@
+//! The syntax of tags in flags, filters, variables and files: `KEY=VALUE`.
+
+use headcount::text;
+
+/// Parses the value of `--tag`.
+pub(crate) fn of_flag(text: &str) -> Result<(String, String), String> {
+    parse(text, "--tag ")
+}
+
+/// Parses a tag that follows no flag.
+pub(crate) fn of_word(text: &str) -> Result<(String, String), String> {
+    parse(text, "")
+}
+
+/// Checks the value of `--tag` in a filter, which may be only a key.
+pub(crate) fn filter(text: &str) -> Result<String, String> {
+    ambiguity(text, "--tag ").map_or_else(|| Ok(text.to_owned()), Err)
+}
+
+/// `flag` stands before each tag in the advice.
+fn parse(text: &str, flag: &str) -> Result<(String, String), String> {
+    let (key, value) =
+        key_and_value(text).ok_or("is not a tag; write key=value, for example role=api")?;
+    ambiguity(text, flag).map_or_else(|| Ok((key.to_owned(), text::clean(value).to_owned())), Err)
+}
+
+fn key_and_value(text: &str) -> Option<(&str, &str)> {
+    let (key, value) = text::clean(text).split_once('=')?;
+    Some((key.trim(), value.trim())).filter(|(key, _)| !key.is_empty())
+}
+
+/// Why a text may be one tag or several, with both spellings. A plain list, as in `ports=80,443`,
+/// is one value.
+pub(crate) fn ambiguity(text: &str, flag: &str) -> Option<String> {
+    let (key, value) = key_and_value(text)?;
+    let mut tags: Vec<String> = Vec::new();
+    for part in split(text::clean(text)) {
+        match tags.last_mut().filter(|_| key_and_value(part).is_none()) {
+            Some(tag) => tag.extend([",", part]),
+            None => tags.push(part.trim().to_owned()),
+        }
+    }
+    (tags.len() > 1).then(|| {
+        let several = Vec::from_iter(tags.iter().map(|tag| format!("{flag}{}", word(tag))));
+        let quote = if value.contains('"') { '\'' } else { '"' };
+        let one = word(&format!("{key}={quote}{value}{quote}"));
+        format!(
+            "is ambiguous; give several tags separately, as in {}, or put one value in quotes, as in {flag}{one}",
+            several.join(" ")
+        )
+    })
+}
+
+/// A tag as one word of a shell command.
+fn word(tag: &str) -> String {
+    let without_equals = tag.replace('=', "_");
+    if text::shell_word(&without_equals) == without_equals {
+        tag.to_owned()
+    } else {
+        text::shell_word(tag)
+    }
+}
+
+/// Splits a text at each comma that is not in a quoted value.
+pub(crate) fn split(mut text: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    while let Some(comma) = first_comma(text) {
+        parts.push(&text[..comma]);
+        text = &text[comma + 1..];
+    }
+    parts.push(text);
+    parts
+}
+
+fn first_comma(text: &str) -> Option<usize> {
+    let comma = text.find(',')?;
+    let value = text[..comma].split_once('=').map_or("", |(_, value)| value.trim_start());
+    let after_opening = comma - value.len() + 1;
+    let quote = value.chars().next().filter(|first| matches!(first, '"' | '\''));
+    let closing = quote.and_then(|quote| Some(after_opening + text[after_opening..].find(quote)?));
+    closing.map_or(Some(comma), |closing| Some(closing + text[closing..].find(',')?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_is_a_key_and_a_value() {
+        for (text, key, value) in [
+            ("role=api=2", "role", "api=2"),
+            ("role=", "role", ""),
+            ("role = api", "role", "api"),
+            ("'role=the api'", "role", "the api"),
+            ("ports=80,443", "ports", "80,443"),
+            (r#"dn="CN=a,O=b""#, "dn", "CN=a,O=b"),
+            (r#"'dn = "CN=ä,O=b"'"#, "dn", "CN=ä,O=b"),
+            (r#"json='["a=1","b=2"]'"#, "json", r#"["a=1","b=2"]"#),
+        ] {
+            assert_eq!(of_flag(text), Ok((key.to_owned(), value.to_owned())));
+            assert_eq!(filter(text).as_deref(), Ok(text));
+        }
+        assert!(of_flag("=api").is_err() && of_flag("role").is_err() && filter("role").is_ok());
+    }
+
+    #[test]
+    fn a_tag_that_may_be_several_is_refused_with_both_spellings() {
+        for (text, several, one) in [
+            ("role=api,rack=3", "--tag role=api --tag rack=3,", r#"--tag 'role="api,rack=3"'"#),
+            ("'a=1,2, b=3'", "--tag a=1,2 --tag b=3,", r#"--tag 'a="1,2, b=3"'"#),
+            (r#"a="x",b="y""#, r#"--tag 'a="x"' --tag 'b="y"',"#, r#""x",b="y""#),
+            (r#"a="x,b=y"#, "--tag b=y,", r#""x,b=y"#),
+        ] {
+            let problem = of_flag(text).expect_err(text);
+            assert!(problem.contains(several) && problem.contains(one), "{problem}");
+            assert_eq!(filter(text), Err(problem));
+        }
+    }
+}

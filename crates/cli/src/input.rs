@@ -120,6 +120,11 @@ pub fn name(text: &str) -> Result<String, String> {
         .map_err(|error| format!("is not a valid name: {error}"))
 }
 
+/// Checks one name in a list of voters.
+pub(crate) fn voter(text: &str) -> Result<String, String> {
+    name(text.trim())
+}
+
 /// Parses the name of a gossip mode.
 pub(crate) fn gossip(text: &str) -> Result<GossipMode, String> {
     GossipMode::from_name(text)

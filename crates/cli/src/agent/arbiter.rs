@@ -85,11 +85,6 @@ pub(super) fn voters_of(
     }
 
     let is_listed = names.iter().any(|voter| voter == name);
-    if let Some(list) = names.iter().find(|name| name.contains(',')).filter(|_| !is_listed) {
-        let options: Vec<_> = list.split(',').map(|name| format!("--voter {name}")).collect();
-        let problem = format!("{list:?} counts as one name; write {}", options.join(" "));
-        return Err(Failure::input("voter", problem));
-    }
     let voters = Voters::new(names).map_err(|error| Failure::input("voter", error))?;
     if options.is_plain() && !address.ip().is_loopback() {
         let problem = "a voter needs an encrypted cluster, or any host could elect leaders; \

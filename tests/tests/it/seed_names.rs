@@ -72,3 +72,18 @@ fn doctor_says_to_remove_a_dead_host_from_the_name_and_not_the_seed() {
         assert!(!report.contains("remove all seeds"), "{report}");
     });
 }
+
+#[test]
+fn an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late() {
+    check("an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late", |net, sockets| {
+        let [host] = net.hosts([("two", "10.99.0.2")]);
+        host.shell(
+            "echo 'hosts: files' >/run/nsswitch; mount --bind /run/nsswitch /etc/nsswitch.conf",
+        );
+        host.shell("ip address add 10.96.0.10/32 dev lo; ip address add 10.99.0.100/32 dev eth0");
+        let agent = start(&host, "b", sockets, &[], &[]);
+        host.shell("printf '10.96.0.10 jobs.test\\n10.99.0.100 jobs.test\\n' >/run/hosts");
+        eventually("it starts the cluster", || is_ready(&agent));
+        assert_eq!(agent.members()[0].2, "10.99.0.2:7946");
+    });
+}

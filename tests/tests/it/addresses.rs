@@ -435,7 +435,7 @@ fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
     check("a_name_with_a_loopback_address_gives_its_other_address_or_a_problem", |net| {
         let ([host], folder) = (net.hosts([("web", OLD)]), tempfile::tempdir().unwrap());
         host.shell(&format!(
-            "cd /run; printf '127.0.1.1 web only\\n127.0.0.1 localhost\\n10.99.0.9 web\\n{OLD} web localhost\\n' >hosts
+            "cd /run; printf '127.0.1.1 web only\\n127.0.0.1 localhost localhost4\\n10.99.0.9 web\\n{OLD} web localhost\\n' >hosts
              mount --bind hosts /etc/hosts"
         ));
         let key = String::from_utf8(host.headcount(&["keygen"]).stdout).unwrap();
@@ -451,6 +451,7 @@ fn a_name_with_a_loopback_address_gives_its_other_address_or_a_problem() {
             ("--advertise web", &key, OLD),
             ("--advertise only", &key, OLD),
             ("--advertise localhost", &key, "127.0.0.1"),
+            ("--advertise localhost4", &key, "127.0.0.1"),
             ("--bind web", "plain", "127.0.1.1"),
             ("--bind localhost", &key, "127.0.0.1"),
             ("--bind only --advertise web", &key, "127.0.1.1"),

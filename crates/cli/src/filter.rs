@@ -49,7 +49,7 @@ impl Filter {
                     .push(Status::from_str(&value, false).map_err(
                         |_| "the status is unknown; use alive, suspect, failed or left",
                     )?),
-                "tag" => match tag::ambiguity(&value, "tag=") {
+                "tag" => match tag::ambiguity(&value, tag::Place::Query) {
                     Some(problem) => return Err(format!("the tag {problem}")),
                     None => filter.tags.push(value),
                 },

@@ -2,26 +2,44 @@
 
 use headcount::text;
 
+/// Where a tag was written. The advice in an error has the same syntax.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Place {
+    Flag,
+    Word,
+    Query,
+}
+
+impl Place {
+    fn spell(self, tags: &[String]) -> String {
+        let (spell, separator): (fn(&str) -> String, &str) = match self {
+            Place::Flag => (|tag| format!("--tag {}", word(tag)), " "),
+            Place::Word => (word, " "),
+            Place::Query => (|tag| format!("tag={}", tag.replace('"', "%22")), "&"),
+        };
+        Vec::from_iter(tags.iter().map(|tag| spell(tag))).join(separator)
+    }
+}
+
 /// Parses the value of `--tag`.
 pub(crate) fn of_flag(text: &str) -> Result<(String, String), String> {
-    parse(text, "--tag ")
+    parse(text, Place::Flag)
 }
 
 /// Parses a tag that follows no flag.
 pub(crate) fn of_word(text: &str) -> Result<(String, String), String> {
-    parse(text, "")
+    parse(text, Place::Word)
 }
 
 /// Checks the value of `--tag` in a filter, which may be only a key.
 pub(crate) fn filter(text: &str) -> Result<String, String> {
-    ambiguity(text, "--tag ").map_or_else(|| Ok(text.to_owned()), Err)
+    ambiguity(text, Place::Flag).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
-/// `flag` stands before each tag in the advice.
-fn parse(text: &str, flag: &str) -> Result<(String, String), String> {
+fn parse(text: &str, place: Place) -> Result<(String, String), String> {
     let (key, value) =
         key_and_value(text).ok_or("is not a tag; write key=value, for example role=api")?;
-    ambiguity(text, flag).map_or_else(|| Ok((key.to_owned(), text::clean(value).to_owned())), Err)
+    ambiguity(text, place).map_or_else(|| Ok((key.to_owned(), text::clean(value).to_owned())), Err)
 }
 
 fn key_and_value(text: &str) -> Option<(&str, &str)> {
@@ -31,7 +49,7 @@ fn key_and_value(text: &str) -> Option<(&str, &str)> {
 
 /// Why a text may be one tag or several, with both spellings. A plain list, as in `ports=80,443`,
 /// is one value.
-pub(crate) fn ambiguity(text: &str, flag: &str) -> Option<String> {
+pub(crate) fn ambiguity(text: &str, place: Place) -> Option<String> {
     let (key, value) = key_and_value(text)?;
     let mut tags: Vec<String> = Vec::new();
     for part in split(text::clean(text)) {
@@ -41,13 +59,9 @@ pub(crate) fn ambiguity(text: &str, flag: &str) -> Option<String> {
         }
     }
     (tags.len() > 1).then(|| {
-        let several = Vec::from_iter(tags.iter().map(|tag| format!("{flag}{}", word(tag))));
         let quote = if value.contains('"') { '\'' } else { '"' };
-        let one = word(&format!("{key}={quote}{value}{quote}"));
-        format!(
-            "is ambiguous; give several tags separately, as in {}, or put one value in quotes, as in {flag}{one}",
-            several.join(" ")
-        )
+        let (several, one) = (place.spell(&tags), place.spell(&[format!("{key}={quote}{value}{quote}")]));
+        format!("is ambiguous; give several tags separately, as in {several}, or put one value in quotes, as in {one}")
     })
 }
 
@@ -115,5 +129,7 @@ mod tests {
             assert!(problem.contains(several) && problem.contains(one), "{problem}");
             assert_eq!(filter(text), Err(problem));
         }
+        let problem = ambiguity("a=1,b=2", Place::Query).expect("ambiguous");
+        assert!(problem.contains("tag=a=1&tag=b=2") && problem.contains("tag=a=%221,b=2%22"));
     }
 }

@@ -134,7 +134,7 @@ fn tag(text: &str) -> Result<Command, String> {
     let first_tag =
         words.iter().position(|word| word.contains('=')).ok_or_else(|| misuse("tag"))?;
     let (nodes, tags) = words.split_at(first_tag);
-    let parse = |word: &&str| match tag::ambiguity(word, "") {
+    let parse = |word: &&str| match tag::ambiguity(word, tag::Place::Word) {
         Some(problem) => Err(format!("{word:?} {problem}")),
         None => tag::of_word(word).map_err(|_| misuse("tag")),
     };

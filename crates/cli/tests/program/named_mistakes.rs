@@ -74,7 +74,8 @@ fn only_the_ambiguous_entry_of_a_seed_source_or_a_ticket_is_skipped() {
     }
     assert_eq!(wrong.members().len(), 1);
 
-    let mut ticket: Ticket = headcount(&["ticket", "--new"]).stdout.trim().parse().unwrap();
+    let new = headcount(&["ticket", "--new", "--seed", "127.0.0.1"]);
+    let mut ticket: Ticket = new.stdout.trim().parse().unwrap();
     ticket.seeds = vec![padded];
     fs::write(&file, ticket.to_text()).expect("a file");
     let agent = Agent::start("c", &["--ticket-file", &path]);

@@ -3,6 +3,8 @@
 import socket
 import threading
 
+import pytest
+
 import headcount
 from headcount.testing import Cluster
 from snippets import in_guide
@@ -43,15 +45,17 @@ async def test_only_a_serving_node_with_the_role_goes_on_alone() -> None:
         assert [answers(node) for node in nodes] == [("alone", 0, 0)] * 2
 
 
-async def test_a_node_that_has_not_joined_owns_no_key_and_warns_once_of_early_defaults(caplog):
+async def test_a_node_that_has_not_joined_owns_no_key_and_sets_no_default():
     with socket.create_server(("127.0.0.1", 0)) as silent:
         node = headcount.Node(cluster="test", bind="127.0.0.1:0", seeds=[f"127.0.0.1:{silent.getsockname()[1]}"])
         assert answers(node) == ("excluded", 0, 0)
         await node.start()
         assert answers(node) == ("joining", 0, 0)
-        headcount.store._warn_once.cache_clear()
-        assert [node.store.map("flags").setdefault(key, b"default") for key in "ab"] == [b"default"] * 2
-        assert caplog.text.count("await store.complete()") == 1
+        flags = node.store.map("flags")
+        with pytest.raises(headcount.NotSynchronizedError, match="complete"):
+            flags.setdefault("a", b"default")
+        flags["b"] = b"own"
+        assert (flags.setdefault("b", b"default"), list(flags)) == (b"own", ["b"])
         await node.close()
         assert answers(node) == ("excluded", 0, 0)
 

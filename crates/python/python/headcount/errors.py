@@ -30,6 +30,10 @@ class ForkedError(NotRunningError):
     """The node runs in the process from which this one was forked."""
 
 
+class NotSynchronizedError(HeadcountError):
+    """The node does not have the data of its cluster yet, so an absent key may exist. Nothing has changed."""
+
+
 class CallError(HeadcountError):
     """A call to a member has no answer.
 

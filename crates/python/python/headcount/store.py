@@ -8,14 +8,13 @@ blocking node waits by itself.
 """
 
 from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
-from functools import cache
 from typing import Any, NamedTuple
 
 from . import _native
 from ._arguments import Data, to_bytes, to_name
 from ._members import Member
-from ._process import logger
 from ._wait import Stream, result, result_blocking
+from .errors import NotSynchronizedError
 
 
 class Entry(NamedTuple):
@@ -78,15 +77,20 @@ class SharedMap(MutableMapping[str, bytes]):
     def setdefault(self, key: str, default: Any = None) -> Any:
         """Return the value of a key, after setting it to `default` if this node has none.
 
-        Before its first synchronization, a blocking node waits up to ten seconds for the entries of its peers. With
-        asyncio, await `Store.complete` first, or the default can replace the cluster's value.
+        Raises `NotSynchronizedError` if the key may only seem absent, because the entries of the peers have not
+        arrived. A blocking node first waits up to ten seconds for them. With asyncio, await `Store.complete` first.
         """
-        if key not in self and not self._native.is_synchronized():
-            self._before_early_default()
+        if key not in self:
+            self._wait_for_peers()
+            if key not in self and not self._native.is_synchronized():
+                raise NotSynchronizedError(
+                    f"this node does not have the cluster's data, so it cannot tell whether {key!r} exists; "
+                    "wait for store.complete() first, or see node.problems"
+                )
         return super().setdefault(key, default)
 
-    def _before_early_default(self) -> None:
-        _warn_once("await store.complete() first")
+    def _wait_for_peers(self) -> None:
+        """An event loop must not be blocked."""
 
     def __getitem__(self, key: str) -> bytes:
         if (value := self._native.get(key)) is None:
@@ -112,15 +116,9 @@ class SharedMap(MutableMapping[str, bytes]):
 
 
 class _BlockingSharedMap(SharedMap):
-    def _before_early_default(self) -> None:
-        result_blocking(self._native.first_sync(), None)
+    def _wait_for_peers(self) -> None:
         if not self._native.is_synchronized():
-            _warn_once("call store.complete() first to wait for longer")
-
-
-@cache
-def _warn_once(remedy: str) -> None:
-    logger.warning("setdefault may replace an entry that this node has not received yet; %s", remedy)
+            result_blocking(self._native.first_sync(), None)
 
 
 class _BaseStore:

@@ -53,7 +53,10 @@ class Missed(NamedTuple):
 
 
 class SharedMap(MutableMapping[str, bytes]):
-    """A dict that any member writes. The later of two writes to a key wins, and entries outlive their writer."""
+    """A dict that any member writes. The later of two writes to a key wins, and entries outlive their writer.
+
+    As in a dict, `pop` and `del` remove only a key that this node has. `delete` also removes one that is on its way.
+    """
 
     def __init__(self, native: _native.SharedMap) -> None:
         self._native = native
@@ -73,6 +76,10 @@ class SharedMap(MutableMapping[str, bytes]):
     def values(self) -> ValuesView[bytes]:
         """Return the values of a copy."""
         return self.copy().values()
+
+    def delete(self, key: str) -> None:
+        """Delete a key on all members, even if its value has not arrived here yet."""
+        self._native.put(key, None)
 
     def setdefault(self, key: str, default: Any = None) -> Any:
         """Return the value of a key, after setting it to `default` if this node has none.

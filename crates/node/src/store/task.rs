@@ -153,8 +153,7 @@ impl StoreTask {
         if ready_since.elapsed() >= ALONE_AFTER
             && !self.shared.directory.iter().any(|it| is_peer(&it))
         {
-            self.store.inner.first_sync.is_provisional.store(may_be_cut_off, Ordering::Release);
-            self.store.change(headcount_store::Store::set_complete);
+            self.store.complete_alone(may_be_cut_off);
         }
     }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use headcount::Node;
 use headcount::testing::Cluster;
+use headcount::{Builder, Node};
 use tokio::time::{Instant, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -118,4 +118,52 @@ async fn a_lone_node_with_new_seeds_waits_for_their_data() {
     assert!(!late.store().is_synchronized());
     late.store().complete().await.unwrap();
     assert!(has_entry(&late));
+}
+
+/// `a` and `b` restart together while `c`, which has the only copy of a map, is cut off.
+async fn restart_beside_cut(configure: impl Fn(Builder, &str) -> Builder) -> Cluster {
+    let seeds = ["127.0.0.1:7946", "127.0.0.2:7946", "127.0.0.3:7946"];
+    let mut cluster = Cluster::new(0);
+    for name in ["a", "b", "c"] {
+        cluster.add(name, |it| it.seeds(seeds)).await;
+    }
+    sleep(SECOND * 10).await;
+    cluster.cut(["a", "b"], ["c"]);
+    for name in ["a", "b"] {
+        cluster.kill(name).await;
+    }
+    for name in ["a", "b"] {
+        cluster.add(name, |it| configure(it.seeds(seeds), name)).await;
+    }
+    sleep(SECOND * 20).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_cluster_is_not_caught_up_until_its_silent_seed_answers_refuses_or_is_removed() {
+    for ending in ["answers", "refuses", "is removed"] {
+        let mut cluster = restart_beside_cut(|it, _| it).await;
+        let a = cluster.node("a").clone();
+        let reason = a.catching_up().await.unwrap();
+        assert!(reason.contains("(127.0.0.3:7946)"), "{reason}");
+        assert_eq!(a.notes(), [reason]);
+        assert!(a.store().is_synchronized());
+
+        match ending {
+            "answers" => cluster.heal(),
+            "refuses" => (cluster.kill("c").await, cluster.heal()).1,
+            _ => a.set_seeds(["127.0.0.2:7946", "127.0.0.9:7946"]).await.unwrap(),
+        }
+        sleep(SECOND * 60).await;
+        assert_eq!((a.catching_up().await, a.notes()), (None, vec![]), "{ending}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_joins_a_running_cluster_does_not_wait_for_a_silent_seed() {
+    let mut cluster = restart_beside_cut(|it, _| it).await;
+    cluster.kill("a").await;
+    let a = cluster.add("a", |it| it.seeds(["127.0.0.2:7946", "127.0.0.3:7946"])).await;
+    sleep(SECOND * 10).await;
+    assert_eq!((a.catching_up().await, a.notes()), (None, vec![]));
 }

@@ -107,10 +107,10 @@ async fn work(
 /// For load balancers and rolling deploys. `/health` describes the cluster, and always answers 200.
 async fn ready(State(node): State<Node>) -> (StatusCode, &'static str) {
     let serving = node.member(node.name()).map(|member| member.serving());
-    if node.is_ready() && serving == Some(Serving::Serving) {
+    if node.is_ready_with_data() && serving == Some(Serving::Serving) {
         (StatusCode::OK, "ready\n")
     } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "the node has not joined, or is stopping; see /health\n")
+        (StatusCode::SERVICE_UNAVAILABLE, "the node is starting or stopping; see /health\n")
     }
 }
 

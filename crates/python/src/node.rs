@@ -118,6 +118,10 @@ impl Node {
         self.node.get().is_ok_and(headcount::Node::is_ready)
     }
 
+    fn is_ready_with_data(&self) -> bool {
+        self.node.get().is_ok_and(headcount::Node::is_ready_with_data)
+    }
+
     fn doubt(&self) -> Option<&'static str> {
         self.node.get().map_or(Some(Doubt::Excluded), headcount::Node::doubt).map(Doubt::as_str)
     }
@@ -202,6 +206,10 @@ impl Node {
 
     fn ready(&self) -> PyResult<Source> {
         self.run(|node| async move { node.ready().await })
+    }
+
+    fn catching_up(&self) -> PyResult<Source> {
+        self.run(|node| async move { Ok(node.catching_up().await) })
     }
 
     fn wait_for(&self, count: usize) -> PyResult<Source> {

@@ -33,11 +33,20 @@ async def test_readiness_follows_the_node(observer):
         async with serving(app, node):
             assert await ready() == (503, "not_joined")
             await node.set_seeds([observer.address])
-            await node.ready()
+            await node.store.complete()
             assert await ready() == (200, "serving")
             await node.set_serving("not_serving")
             assert await ready() == (503, "not_serving")
     assert not node.is_running
+
+
+async def test_readiness_waits_until_a_running_cluster_could_have_found_the_node():
+    node = headcount.Node(cluster="test", bind=free_address())
+    async with application() as (app, ready), serving(app, node):
+        assert await ready() == (503, "synchronizing")
+        assert "just started" in await node.catching_up()
+        await node.store.complete()
+        assert (await ready(), await node.catching_up()) == ((200, "serving"), None)
 
 
 async def test_a_mounted_application_gets_the_node():

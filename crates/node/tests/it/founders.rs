@@ -167,3 +167,38 @@ async fn a_node_that_joins_a_running_cluster_does_not_wait_for_a_silent_seed() {
     sleep(SECOND * 10).await;
     assert_eq!((a.catching_up().await, a.notes()), (None, vec![]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn readiness_waits_for_the_data_once() {
+    let mut cluster = with_one_seed(2).await;
+    let map = cluster.node("n1").store().map("m", None);
+    (0..50).for_each(|key| map.put(key.to_string(), vec![0; 60_000]).unwrap());
+    cluster.delay(SECOND / 10, ["seed", "n1"], ["seed", "n1"]);
+    cluster.kill("seed").await;
+    let seed = add_alone(&mut cluster, "seed").await;
+    assert!(seed.is_ready());
+    cluster.until(|| seed.is_ready_with_data()).await;
+    assert_eq!(seed.store().map("m", None).entries().len(), 51);
+
+    let late = add_alone(&mut cluster, "late").await;
+    cluster.until(|| late.is_ready_with_data()).await;
+    late.set_seeds([seed.address()]).await.unwrap();
+    assert!(late.is_ready_with_data() && !late.store().is_synchronized());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_host_after_a_full_stop_is_ready_although_it_waits_for_its_peers() {
+    let folder = tempfile::tempdir().unwrap();
+    let with_file = |it: Builder| it.state_file(folder.path().join("a"));
+    let mut cluster = Cluster::new(0);
+    cluster.add("a", with_file).await;
+    cluster.add("b", |it| it).await;
+    sleep(SECOND * 20).await;
+    cluster.cut(["a"], ["b"]);
+    for name in ["a", "b"] {
+        cluster.kill(name).await;
+    }
+    let a = cluster.add("a", with_file).await;
+    sleep(SECOND * 10).await;
+    assert!(a.is_ready_with_data() && a.doubt().is_some() && !a.store().is_synchronized());
+}

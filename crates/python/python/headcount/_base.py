@@ -142,6 +142,15 @@ class BaseNode:
         return self._started is not None and self._started.is_ready()
 
     @property
+    def is_ready_with_data(self) -> bool:
+        """The test for a readiness probe: whether the node `is_ready`, and has the keys and shared maps of its peers.
+
+        A node that expects peers but knows no live one does not wait for their data. Once this has been true, it
+        equals `is_ready`.
+        """
+        return self._started is not None and self._started.is_ready_with_data()
+
+    @property
     def doubt(self) -> str | None:
         """Why `members` may not show the cluster, or None.
 

@@ -79,6 +79,14 @@ class Node(BaseNode):
         """Wait until this node is part of its cluster. Meanwhile `problems` says why it is not."""
         await result(self._node.ready())
 
+    async def catching_up(self) -> str | None:
+        """Say what this node still waits for since its start, or return None if a deploy may stop the next member.
+
+        It covers the shared maps, the quorum and the Raft log. A node without peers is caught up, so first call
+        `wait_for`. A call takes at most three seconds.
+        """
+        return await result(self._node.catching_up())
+
     async def wait_for(self, count: int) -> Members:
         """Wait until at least `count` members are live, this one included."""
         return self._convert(await result(self._node.wait_for(count)))

@@ -97,6 +97,14 @@ class Node(BaseNode):
         """Wait until this node is part of its cluster. Meanwhile `problems` says why it is not."""
         result_blocking(self._node.ready(), timeout)
 
+    def catching_up(self) -> str | None:
+        """Say what this node still waits for since its start, or return None if a deploy may stop the next member.
+
+        It covers the shared maps, the quorum and the Raft log. A node without peers is caught up, so first call
+        `wait_for`. A call takes at most three seconds.
+        """
+        return result_blocking(self._node.catching_up(), None)
+
     def wait_for(self, count: int, *, timeout: float | None = None) -> Members:
         """Wait until at least `count` members are live, this one included."""
         return self._convert(result_blocking(self._node.wait_for(count), timeout))

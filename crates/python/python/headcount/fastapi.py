@@ -104,8 +104,10 @@ router = APIRouter()
 
 @router.get("/ready", responses={503: {"description": "Send this worker no requests."}})
 async def ready(node: CurrentNode, response: Response) -> dict[str, str]:
-    """Answers 200 while this worker is part of its cluster and serves, and 503 otherwise."""
+    """Answers 200 while this worker is part of its cluster, has the cluster's data and serves, and 503 otherwise."""
     own = node.own if node.is_ready else None
-    state = own.serving if own else "not_joined"
+    state: str = own.serving if own else "not_joined"
+    if state == Serving.SERVING and not node.is_ready_with_data:
+        state = "synchronizing"
     response.status_code = 200 if state == Serving.SERVING else 503
     return {"state": state}

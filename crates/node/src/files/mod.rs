@@ -15,6 +15,9 @@ use tempfile::Builder;
 /// As in Linux.
 const LINKS_MAX: usize = 40;
 
+/// At most this many files are set aside beside one path.
+const UNUSED_FILES_MAX: u32 = 1_000;
+
 /// The target of symbolic links, which need not exist yet.
 ///
 /// # Errors
@@ -90,6 +93,32 @@ pub fn mount_remedy(error: &io::Error) -> Option<&'static str> {
 /// Also if the file system cannot sync a folder.
 pub fn sync_folder_of(path: &Path) -> io::Result<()> {
     File::open(folder_of(path))?.sync_all()
+}
+
+/// Renames a file to the first free name `PATH.unused-N`, and returns that name.
+pub(crate) fn rename_to_unused(path: &Path) -> io::Result<PathBuf> {
+    keep_as_unused(path, |unused| fs::rename(path, unused))
+}
+
+/// Lets `keep` put a file at the first free name `PATH.unused-N`, and returns that name.
+pub(crate) fn keep_as_unused(
+    path: &Path,
+    keep: impl FnOnce(&Path) -> io::Result<()>,
+) -> io::Result<PathBuf> {
+    path.symlink_metadata()?;
+    for number in 1..=UNUSED_FILES_MAX {
+        let mut unused = path.to_owned();
+        unused.as_mut_os_string().push(format!(".unused-{number}"));
+        // A rename replaces any file, so an empty file reserves the name first.
+        match File::create_new(&unused) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => continue,
+            reserved => drop(reserved?),
+        }
+        keep(&unused).inspect_err(|_| _ = fs::remove_file(&unused))?;
+        let _ = sync_folder_of(path);
+        return Ok(unused);
+    }
+    Err(io::Error::other(format!("{UNUSED_FILES_MAX} files are set aside already")))
 }
 
 fn folder_of(path: &Path) -> &Path {

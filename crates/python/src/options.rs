@@ -36,6 +36,7 @@ pub(crate) struct Options {
     expected_size: Option<usize>,
     pub(crate) bootstrap_expect: usize,
     state_file: Option<PathBuf>,
+    save_maps: bool,
     event_buffer: usize,
     store_bytes: Option<usize>,
 }
@@ -72,6 +73,7 @@ impl Options {
             .gossip(gossip(&self.gossip)?)
             .serving(serving(&self.serving)?)
             .bootstrap_expect(self.bootstrap_expect)
+            .save_maps(self.save_maps)
             .event_buffer(self.event_buffer);
 
         // The argument defaults to true, which is no explicit request.

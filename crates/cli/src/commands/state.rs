@@ -30,8 +30,8 @@ pub(crate) enum Command {
     Get(GetArgs),
     /// Writes a key of the agent's member, or of a shared map
     ///
-    /// A member's key is lost when its agent restarts. A shared map is lost if all members restart
-    /// at the same time, even with a --state file.
+    /// A member's key is lost when its agent restarts. A shared map survives a stop of all members
+    /// if they have a --state file.
     Set(SetArgs),
     /// Deletes a key of the agent's member, or of a shared map
     Delete(DeleteArgs),

@@ -59,6 +59,7 @@ class BaseNode:
         expected_size: int | None = None,
         bootstrap_expect: int = 0,
         state_file: str | os.PathLike[str] | None = None,
+        save_maps: bool = True,
         event_buffer: int = 1024,
         store_bytes: int | None = None,
     ) -> None:
@@ -99,6 +100,8 @@ class BaseNode:
                 stop of all members. With 1, a node whose seeds all lead to itself starts a cluster.
             state_file: Remembers peers across restarts. Under another `name`, the node makes a first start. Worker
                 processes cannot share the file.
+            save_maps: Keep the shared maps, unencrypted, in a file beside `state_file`, so that they survive a stop of
+                all members.
             event_buffer: The number of events that a reader may lag behind before it gets a `Gap`.
             store_bytes: The room for each member's keys: up to 16 MiB, default 1 MiB. The same on all.
         """

@@ -7,6 +7,7 @@ use pyo3::{PyErr, PyResult, import_exception};
 
 import_exception!(headcount.errors, BindError);
 import_exception!(headcount.errors, ConfigError);
+import_exception!(headcount.errors, DeliveryError);
 import_exception!(headcount.errors, ForkedError);
 import_exception!(headcount.errors, HeadcountError);
 import_exception!(headcount.errors, LimitError);

@@ -1,8 +1,12 @@
 """Keys, shared maps and messages."""
 
+import asyncio
+from contextlib import nullcontext
+
 import pytest
 
 import headcount
+import headcount.blocking
 from headcount.store import Deleted, Entry, Message, Missed, Reset
 from headcount.testing import Cluster
 from support import first, until
@@ -80,3 +84,34 @@ async def test_a_closed_node_refuses_writes() -> None:
     for write in (store.set, store.publish, flags.__setitem__):
         with pytest.raises(headcount.NotRunningError):
             write("key", "value")
+
+
+async def test_delete_removes_an_entry_that_is_on_its_way_and_pop_does_not() -> None:
+    async with Cluster(3) as cluster:
+        maps = [cluster[name].store.map("checks") for name in ("n0", "n1", "n2")]
+        cluster.cut(["n1"])
+        maps[0]["a"] = maps[0]["b"] = "up"
+        await maps[0].delivered()
+        await asyncio.sleep(0.01)
+        maps[1].delete("a")
+        maps[1].pop("b", None)
+        cluster.heal()
+        await cluster.until(lambda: all(list(entries) == ["b"] for entries in maps))
+
+
+@pytest.mark.parametrize("saves", [True, False])
+def test_a_sole_node_delivers_to_its_file_and_restores_it(tmp_path, saves):
+    def node():
+        options = {"state_file": tmp_path / "state", "save_maps": saves}
+        return headcount.blocking.Node(cluster="test", name="a", bind="127.0.0.1:0", **options)
+
+    with node() as first:
+        flags = first.store.map("flags")
+        flags["dark"] = "on"
+        with nullcontext() if saves else pytest.raises(headcount.DeliveryError, match="saves no maps"):
+            flags.delivered()
+        assert (tmp_path / "state.maps").exists() == saves
+    with node() as second:
+        second.store.complete(timeout=30)
+        assert second.catching_up() is None
+        assert second.store.map("flags").get("dark") == (b"on" if saves else None)

@@ -4,13 +4,17 @@
 use std::sync::Arc;
 
 use headcount_state::{MemberId, Name};
-use headcount_store::Message;
+use headcount_store::{Message, Update};
 use headcount_wire::{Request, decode_store_message, encode_store_message};
 use tokio::sync::mpsc;
 
 use crate::rpc::client::{Delivery, Requester};
 use crate::shared::command::Command;
 use crate::transport::meter::Meter;
+
+/// A larger request is a transfer, whose timeout follows its progress.
+const POOLED_BYTES_MAX: usize = 128 << 10;
+const POOLED_DIGESTS_MAX: usize = 2_048;
 
 /// The way from the store to its peers. It does not keep the node running.
 #[derive(Debug)]
@@ -29,7 +33,20 @@ impl Link {
 
     /// Sends a request, and returns its reply.
     pub(super) async fn ask(&self, peer: &Name, message: Message, meter: Meter) -> Option<Message> {
-        let delivery = Delivery { transfer: Some(meter), ..Delivery::default() };
+        self.send(peer, message, Delivery { transfer: Some(meter), ..Delivery::default() }).await
+    }
+
+    /// As [`Link::ask`], over a connection that stays open if the request is small.
+    pub(super) async fn ask_often(&self, peer: &Name, message: Message) -> Option<Message> {
+        let bytes: usize = message.updates.iter().map(Update::len).sum();
+        if bytes > POOLED_BYTES_MAX || message.held.len() > POOLED_DIGESTS_MAX {
+            return self.ask(peer, message, Meter::default()).await;
+        }
+        let delivery = Delivery { is_pooled: true, is_repeatable: true, ..Delivery::default() };
+        self.send(peer, message, delivery).await
+    }
+
+    async fn send(&self, peer: &Name, message: Message, delivery: Delivery) -> Option<Message> {
         let reply = self.requester.ask(peer.as_str(), Request::Store(message), delivery);
         decode_store_message(&reply.await.ok()?).ok()
     }

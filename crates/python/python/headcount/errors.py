@@ -34,6 +34,10 @@ class NotSynchronizedError(HeadcountError):
     """The node does not have the data of its cluster yet, so an absent key may exist. Nothing has changed."""
 
 
+class DeliveryError(HeadcountError):
+    """Writes to shared maps are made and still spread, but a crash of this node may lose them."""
+
+
 class CallError(HeadcountError):
     """A call to a member has no answer.
 

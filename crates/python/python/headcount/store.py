@@ -8,7 +8,7 @@ blocking node waits by itself.
 """
 
 from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
-from typing import Any, NamedTuple
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from . import _native
 from ._arguments import Data, to_bytes, to_name
@@ -122,14 +122,35 @@ class SharedMap(MutableMapping[str, bytes]):
         return f"<SharedMap {self.copy()}>"
 
 
-class _BlockingSharedMap(SharedMap):
+class AsyncSharedMap(SharedMap):
+    """The `SharedMap` of a `headcount.Node`."""
+
+    async def delivered(self, *, timeout: float = 5.0) -> None:
+        """Wait until this node's earlier writes to shared maps can survive its crash.
+
+        That is when another host has them or, on the only host of a cluster, when they are saved beside `state_file`.
+        Raises `DeliveryError` after the timeout, or at once if the node has neither.
+        """
+        await result(self._native.delivered(timeout))
+
+
+class BlockingSharedMap(SharedMap):
+    """The `SharedMap` of a `headcount.blocking.Node`."""
+
+    def delivered(self, *, timeout: float = 5.0) -> None:
+        """Wait until this node's earlier writes to shared maps can survive its crash, as in `AsyncSharedMap`."""
+        result_blocking(self._native.delivered(timeout), None)
+
     def _wait_for_peers(self) -> None:
         if not self._native.is_synchronized():
             result_blocking(self._native.first_sync(), None)
 
 
-class _BaseStore:
-    _map_type: type[SharedMap] = SharedMap
+_Map = TypeVar("_Map", bound=SharedMap)
+
+
+class _BaseStore(Generic[_Map]):
+    _map_type: type[_Map]
 
     def __init__(self, native: _native.Store) -> None:
         self._native = native
@@ -158,7 +179,7 @@ class _BaseStore:
         """Follow the keys that begin with `prefix`, the present ones first. A slow reader skips overwritten values."""
         return Stream(self._native.watch(prefix), _change_of)
 
-    def map(self, name: str, *, lifetime: float | None = None) -> SharedMap:
+    def map(self, name: str, *, lifetime: float | None = None) -> _Map:
         """Return a shared map. Entries expire `lifetime` seconds after their write; all members must use the same."""
         return self._map_type(self._native.map(name, lifetime))
 
@@ -171,8 +192,10 @@ class _BaseStore:
         return Stream(self._native.subscribe(topic), _message_of)
 
 
-class Store(_BaseStore):
+class Store(_BaseStore[AsyncSharedMap]):
     """The keys of all members. Each member writes its own, and all read them."""
+
+    _map_type = AsyncSharedMap
 
     async def complete(self) -> None:
         """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""
@@ -183,10 +206,10 @@ class Store(_BaseStore):
         return await result(self._native.spread(revision, timeout))
 
 
-class BlockingStore(_BaseStore):
+class BlockingStore(_BaseStore[BlockingSharedMap]):
     """The `Store` of a `headcount.blocking.Node`."""
 
-    _map_type = _BlockingSharedMap
+    _map_type = BlockingSharedMap
 
     def complete(self, *, timeout: float | None = None) -> None:
         """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""

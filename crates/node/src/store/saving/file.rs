@@ -65,7 +65,7 @@ impl MapFile {
             Ok(metadata) if !metadata.is_file() => {
                 return Err(io::Error::other("it is not a regular file"));
             }
-            metadata => drop(metadata?),
+            metadata => _ = metadata?,
         }
         // A read-only disk still gives its maps.
         let file = files::open_resolved(path, File::options().read(true).write(true))

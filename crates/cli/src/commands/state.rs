@@ -10,9 +10,11 @@ use humantime::format_duration;
 use hyper::body::Bytes;
 use hyper::{Method, Request};
 
+use crate::api::DELIVERY_DEADLINE;
+use crate::api::error::Code;
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
 use crate::client::stream::follow;
-use crate::client::{Agent, DEADLINE, escape};
+use crate::client::{Agent, DEADLINE, RequestError, escape};
 use crate::failure::Failure;
 use crate::show::format::plural;
 use crate::show::table;
@@ -31,7 +33,8 @@ pub(crate) enum Command {
     /// Writes a key of the agent's member, or of a shared map
     ///
     /// A member's key is lost when its agent restarts. A shared map survives a stop of all members
-    /// if they have a --state file.
+    /// if they have a --state file. A write to a shared map waits up to 3 s until it can survive a
+    /// crash of the agent, and warns otherwise.
     Set(SetArgs),
     /// Deletes a key of the agent's member, or of a shared map
     Delete(DeleteArgs),
@@ -145,7 +148,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
             let agent = if is_own_key { agent } else { agent.store_reader() };
             let member = member.map(|member| format!("member={}", escape(&member)));
             let path = scope.path(Some(&key)) + &member.unwrap_or_default();
-            let value = send(&agent, Method::GET, &path, Bytes::new()).await?;
+            let value = send(&agent, Method::GET, &path, Bytes::new(), DEADLINE).await?;
             std::io::stdout().write_all(&value).map_err(Failure::from)
         }
         Command::Set(SetArgs { agent, scope, key, value, duration }) => {
@@ -165,10 +168,10 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
 
             let time = duration.map(|time| format!("for={}ms", time.as_millis()));
             let path = scope.path(Some(&key)) + &time.unwrap_or_default();
-            send(&agent, Method::PUT, &path, bytes.into()).await.map(drop)
+            scope.write(&agent, Method::PUT, &path, bytes.into()).await
         }
         Command::Delete(DeleteArgs { agent, scope, key }) => {
-            send(&agent, Method::DELETE, &scope.path(Some(&key)), Bytes::new()).await.map(drop)
+            scope.write(&agent, Method::DELETE, &scope.path(Some(&key)), Bytes::new()).await
         }
     }
 }
@@ -189,6 +192,26 @@ impl Scope {
             Some(map) => format!("/v1/map-changes?map={}&{}", escape(map), self.lifetime()),
             None => "/v1/state-changes?".to_owned(),
         }
+    }
+
+    /// Sends a write. One to a shared map waits until it can survive a crash of the agent.
+    async fn write(
+        &self,
+        agent: &Agent,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<(), Failure> {
+        if self.map.is_some() {
+            let waiting = format!("{path}wait=true");
+            let deadline = DEADLINE + DELIVERY_DEADLINE;
+            match send(agent, method.clone(), &waiting, body.clone(), deadline).await {
+                // An agent of 0.1.12 refuses `wait`.
+                Err(error) if error.code == Some(Code::InvalidRequest) => {}
+                answer => return Ok(answer.map(drop)?),
+            }
+        }
+        Ok(send(agent, method, path, body, DEADLINE).await.map(drop)?)
     }
 
     fn lifetime(&self) -> String {
@@ -276,10 +299,16 @@ fn shown(key: &KeyValue) -> String {
     }
 }
 
-async fn send(agent: &Agent, method: Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
+async fn send(
+    agent: &Agent,
+    method: Method,
+    path: &str,
+    body: Bytes,
+    deadline: Duration,
+) -> Result<Bytes, RequestError> {
     let request = Request::builder().method(method).uri(path).body(Full::new(body));
     let request = request.map_err(|error| Failure::input(path, error))?;
-    let (address, response) = agent.open(request, DEADLINE).await?;
+    let (address, response) = agent.open(request, deadline).await?;
     let body = response.into_body().collect().await;
     let body = body.map_err(|error| Failure::NoAnswer(format!("agent {address}: {error}")))?;
     Ok(body.to_bytes())

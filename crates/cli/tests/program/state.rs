@@ -248,3 +248,44 @@ fn changes_of_a_shared_map_resume_and_tell_what_expires() {
     put("silences/4?lifetime=2s");
     while expiring.next().expect("a change").data != deleted("4") {}
 }
+
+#[test]
+fn a_write_that_waits_is_safe_or_says_that_it_is_not() {
+    let set = |agent: &Agent| {
+        let ended = headcount(&["state", "set", "k", "v", "--map", "m", "--agent", &agent.http]);
+        assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+        ended.stderr
+    };
+    let a = Agent::start("a", &["--detection-time", "60s"]);
+    assert_eq!(a.send("PUT", "/v1/maps/m/k?wait=true", "v").0, 202);
+    assert_eq!(set(&a), "", "a sole agent without a state file");
+
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("two members", || a.members().len() == 2 && b.members().len() == 2);
+    let large = "x".repeat(60_000);
+    assert_eq!(a.send("PUT", "/v1/maps/m/large?wait=true", &large).0, 204);
+    assert_eq!(b.send("GET", "/v1/maps/m/large", ""), (200, large));
+    assert_eq!(a.send("DELETE", "/v1/maps/m/large?wait=true", "").0, 204);
+    assert_eq!(b.send("GET", "/v1/maps/m/large", "").0, 404);
+
+    b.signal("STOP");
+    assert!(set(&a).contains("warning: the change is made, but may be lost"));
+    assert_eq!(a.send("PUT", "/v1/maps/m/k", "v").0, 204);
+}
+
+#[test]
+fn a_confirmed_write_survives_the_kill_of_a_sole_agent_unless_it_saves_no_maps() {
+    for (save, status) in [("on", 200), ("off", 404)] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let state = folder.path().join("state").display().to_string();
+        let start = || Agent::start("a", &["--state", &state, "--save-maps", save]);
+        let a = start();
+        for value in ["1", "2", "3"] {
+            run(&a, &["set", "k", value, "--map", "m"]);
+        }
+        a.kill();
+        let (found, value) = start().send("GET", "/v1/maps/m/k", "");
+        assert_eq!((found, value == "3"), (status, status == 200), "{value}");
+        assert_eq!(folder.path().join("state.maps").exists(), status == 200);
+    }
+}

@@ -289,3 +289,19 @@ fn a_confirmed_write_survives_the_kill_of_a_sole_agent_unless_it_saves_no_maps()
         assert_eq!(folder.path().join("state.maps").exists(), status == 200);
     }
 }
+
+#[test]
+fn from_the_start_of_its_leave_an_agent_is_not_ready_and_confirms_no_map_write() {
+    let a = Agent::start("a", &["--detection-time", "60s"]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("b is ready", || b.send("GET", "/readyz", "").0 == 200);
+    assert_eq!(b.send("PUT", "/v1/maps/m/k", "v").0, 204);
+    // The silent peer makes the leave last for three seconds.
+    a.signal("STOP");
+    b.signal("TERM");
+    eventually("b is not ready", || b.send("GET", "/readyz", "").0 == 503);
+    for method in ["PUT", "DELETE"] {
+        assert_eq!(b.send(method, "/v1/maps/m/k", "").0, 503);
+    }
+    assert_eq!(b.send("GET", "/v1/maps/m/k", ""), (200, "v".to_owned()));
+}

@@ -46,6 +46,10 @@ pub(crate) async fn logged<T>(level: Level, work: impl Future<Output = T>) -> Ve
     text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
+pub(crate) fn warns_of_loss(lines: &[Value]) -> bool {
+    lines.iter().any(|line| line["message"].as_str().is_some_and(|it| it.contains("may be lost")))
+}
+
 /// n3 stalls until it has failed, and returns. n0 reports a problem and leaves.
 async fn stall(detector: Detector) -> Cluster {
     let mut cluster = Cluster::new(1);

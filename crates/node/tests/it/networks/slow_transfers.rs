@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use headcount::Node;
 use headcount::store::Batch;
 use headcount::testing::Cluster;
+use headcount::{Node, Serving};
 use tokio::time::{Instant, sleep, timeout};
+use tracing::Level;
 
 use super::faulty::{Faults, FaultyNetwork, address};
 use super::slow_link::SlowLink;
 use super::{problems, secs};
+use crate::log::{logged, warns_of_loss};
 
 const VALUE_BYTES: usize = 20_000;
 
@@ -151,4 +153,26 @@ async fn a_distant_newcomer_gets_ten_megabytes_in_few_round_trips() {
     cluster.delay(Duration::from_millis(50), ["n0", "far"], ["n0", "far"]);
     timeout(secs(8), node.store().complete()).await.expect("within 80 round trips").unwrap();
     assert_eq!(entries(&node), 500);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_drains_and_hands_everything_to_one_peer_for_up_to_30_seconds() {
+    for (count, is_enough) in [(25, true), (200, false)] {
+        let lines = logged(Level::WARN, async {
+            let network = FaultyNetwork::new();
+            let nodes = network.cluster(3).await;
+            slow_down(&network, 2);
+            fill(&nodes[2], count);
+            let start = Instant::now();
+            let (leave, serving) = tokio::join!(nodes[2].leave_keeping_maps(secs(3)), async {
+                sleep(secs(3)).await;
+                nodes[0].member(nodes[2].name()).unwrap().serving()
+            });
+            assert_eq!((leave.writes_delivered, serving), (is_enough, Serving::Draining));
+            assert_eq!(nodes[..2].iter().any(|node| entries(node) == count), is_enough);
+            assert!(leave.complete && start.elapsed() < secs(33), "{:?}", start.elapsed());
+            nodes
+        });
+        assert_eq!(warns_of_loss(&lines.await), !is_enough);
+    }
 }

@@ -6,8 +6,10 @@ use bytes::Bytes;
 use headcount::Node;
 use headcount::testing::{Cluster, Network};
 use tokio::time::{Instant, sleep};
+use tracing::Level;
 
 use super::{LEAVE, SECOND, SETTLE, address, caught_up};
+use crate::log::{logged, warns_of_loss};
 
 fn fill(node: &Node, count: usize, bytes: usize) {
     let (map, value) = (node.store().map("m", None), Bytes::from(vec![7; bytes]));
@@ -106,4 +108,59 @@ async fn a_voter_has_caught_up_only_when_it_votes_and_the_quorum_can_spare_a_vot
     }
     cluster.add("a", |builder| builder.voters(VOTERS)).await;
     caught_up(&c).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_leave_together_warn_unless_they_save_their_maps() {
+    for saves in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let lines = logged(Level::WARN, async {
+            let mut cluster = Cluster::new(0);
+            for name in ["a", "b", "c"] {
+                cluster
+                    .add(name, |it| it.state_file(folder.path().join(name)).save_maps(saves))
+                    .await;
+            }
+            fill(cluster.node("a"), 1, 1);
+            sleep(SETTLE).await;
+            let leave = async |name| cluster.node(name).leave(LEAVE).await.writes_delivered;
+            let (a, b, c) = tokio::join!(leave("a"), leave("b"), leave("c"));
+            assert_eq!(a && b && c, saves);
+            cluster
+        });
+        assert_eq!(warns_of_loss(&lines.await), !saves);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_peer_does_not_hold_the_stop_and_causes_no_warning_if_another_copy_exists() {
+    for (others, saves, warns) in [(1, false, true), (1, true, false), (2, false, false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let lines = logged(Level::WARN, async {
+            let mut cluster = Cluster::start(others).await;
+            let file = folder.path().join("a");
+            let node = cluster.add("a", |it| it.state_file(file).save_maps(saves)).await;
+            sleep(SETTLE).await;
+            cluster.freeze("n0").await;
+            fill(&node, 1, 1);
+            let start = Instant::now();
+            assert_eq!(node.leave_keeping_maps(LEAVE).await.writes_delivered, others == 2);
+            assert!(start.elapsed() <= LEAVE + SECOND / 10, "{:?}", start.elapsed());
+            cluster
+        });
+        assert_eq!(warns_of_loss(&lines.await), warns, "{others} {saves}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_agent_hands_its_maps_to_a_seed_that_has_just_restarted() {
+    let mut cluster = Cluster::start(2).await;
+    fill(cluster.node("n1"), 3, 1);
+    sleep(SETTLE).await;
+    cluster.node("n0").leave(LEAVE).await;
+    cluster.kill("n0").await;
+    sleep(SECOND / 10).await;
+    let seed = cluster.add("n0", |_| Node::builder("testing").name("n0")).await;
+    assert!(cluster.node("n1").leave_keeping_maps(LEAVE).await.writes_delivered);
+    assert_eq!(entries(&seed), 3);
 }

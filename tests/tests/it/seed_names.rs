@@ -81,8 +81,10 @@ fn an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late() {
             "echo 'hosts: files' >/run/nsswitch; mount --bind /run/nsswitch /etc/nsswitch.conf",
         );
         host.shell("ip address add 10.96.0.10/32 dev lo; ip address add 10.99.0.100/32 dev eth0");
+        host.shell("ip link add ipvs type bridge; ip link set ipvs up");
+        host.shell("ip address add 10.96.0.11/32 dev ipvs");
         let agent = start(&host, "b", sockets, &[], &[]);
-        host.shell("printf '10.96.0.10 jobs.test\\n10.99.0.100 jobs.test\\n' >/run/hosts");
+        host.shell("printf '%s jobs.test\\n' 10.96.0.10 10.96.0.11 10.99.0.100 >/run/hosts");
         eventually("it starts the cluster", || is_ready(&agent));
         assert_eq!(agent.members()[0].2, "10.99.0.2:7946");
     });

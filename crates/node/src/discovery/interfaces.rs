@@ -122,12 +122,18 @@ pub(crate) fn is_present(address: SocketAddr) -> bool {
     is_own_source(address).unwrap_or(false)
 }
 
-/// Whether `ip` is on `lo` or on the interface of `own`. Such an address shows no other network, and
-/// may be that of a load balancer or float between hosts.
+/// Whether `ip` is on `lo`, on the interface of `own`, or has a host prefix such as /32. Such an
+/// address shows no other network, and may be that of a load balancer or float between hosts.
 pub(crate) fn is_beside(ip: IpAddr, own: IpAddr) -> bool {
     let all = if_addrs::get_if_addrs().unwrap_or_default();
     let interface = |ip: IpAddr| all.iter().find(|it| it.ip() == ip)?.name.split(':').next();
-    interface(ip).is_some_and(|name| matches!(name, "lo" | "lo0") || Some(name) == interface(own))
+    let has_host_prefix = all.iter().filter(|it| it.ip() == ip).any(|it| match &it.addr {
+        if_addrs::IfAddr::V4(address) => address.prefixlen == 32,
+        if_addrs::IfAddr::V6(address) => address.prefixlen == 128,
+    });
+    has_host_prefix
+        || interface(ip)
+            .is_some_and(|name| matches!(name, "lo" | "lo0") || Some(name) == interface(own))
 }
 
 /// Whether the host takes this address for its own, although no interface has it. The hosts behind a

@@ -1,6 +1,11 @@
 //! The syntax of tags in flags, filters, variables and files: `KEY=VALUE`.
 
 use headcount::text;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// The characters of a tag that a query escapes.
+const IN_QUERY: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'=').remove(b',').remove(b'-').remove(b'_').remove(b'.');
 
 /// Where a tag was written. The advice in an error has the same syntax.
 #[derive(Clone, Copy, Debug)]
@@ -15,7 +20,7 @@ impl Place {
         let (spell, separator): (fn(&str) -> String, &str) = match self {
             Place::Flag => (|tag| format!("--tag {}", word(tag)), " "),
             Place::Word => (word, " "),
-            Place::Query => (|tag| format!("tag={}", tag.replace('"', "%22")), "&"),
+            Place::Query => (|tag| format!("tag={}", utf8_percent_encode(tag, IN_QUERY)), "&"),
         };
         Vec::from_iter(tags.iter().map(|tag| spell(tag))).join(separator)
     }
@@ -131,5 +136,7 @@ mod tests {
         }
         let problem = ambiguity("a=1,b=2", Place::Query).expect("ambiguous");
         assert!(problem.contains("tag=a=1&tag=b=2") && problem.contains("tag=a=%221,b=2%22"));
+        let problem = ambiguity("dn=CN=a b,O=c+d", Place::Query).expect("ambiguous");
+        assert!(problem.ends_with("tag=dn=%22CN=a%20b,O=c%2Bd%22"), "{problem}");
     }
 }

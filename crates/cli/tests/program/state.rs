@@ -256,7 +256,7 @@ fn a_write_that_waits_is_safe_or_says_that_it_is_not() {
         assert_eq!(ended.code, Some(0), "{}", ended.stderr);
         ended.stderr
     };
-    let a = Agent::start("a", &["--detection-time", "60s"]);
+    let a = Agent::start_with("a", &[], &["--detection-time", "30s"]);
     assert_eq!(a.send("PUT", "/v1/maps/m/k?wait=true", "v").0, 202);
     assert_eq!(set(&a), "", "a sole agent without a state file");
 
@@ -292,7 +292,7 @@ fn a_confirmed_write_survives_the_kill_of_a_sole_agent_unless_it_saves_no_maps()
 
 #[test]
 fn from_the_start_of_its_leave_an_agent_is_not_ready_and_confirms_no_map_write() {
-    let a = Agent::start("a", &["--detection-time", "60s"]);
+    let a = Agent::start_with("a", &[], &["--detection-time", "30s"]);
     let b = Agent::start("b", &["--seed", &a.gossip]);
     eventually("b is ready", || b.send("GET", "/readyz", "").0 == 200);
     assert_eq!(b.send("PUT", "/v1/maps/m/k", "v").0, 204);

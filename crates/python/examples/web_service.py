@@ -18,7 +18,7 @@ from headcount.fastapi import CurrentNode, lifespan, router
 
 tags = {"role": "web", "url": os.environ["URL"]}
 app = FastAPI(lifespan=lifespan(headcount.Node(ticket=os.environ["HEADCOUNT_TICKET"], bootstrap_expect=1, tags=tags)))
-app.include_router(router)  # GET /ready: 200 while this worker has joined and serves
+app.include_router(router)  # GET /ready: 200 while this worker has joined, has the cluster's data, and serves
 
 
 @app.get("/workers")

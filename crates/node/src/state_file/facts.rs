@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use headcount_state::{Claim, MemberId, Name, Status, Time, Update};
-use headcount_swim::{Ban, Engine, Parameters, StoredFacts};
+use headcount_swim::{Ban, Parameters, StoredFacts};
 use headcount_wire::{BanFact, Facts, MAX_BANS};
 use serde::{Deserialize, Serialize};
 
@@ -30,9 +30,9 @@ impl SavedFacts {
         SavedFacts {
             keys: state.key_fingerprints.clone(),
             had_peer: had_peer || state.has_met_peer,
-            epoch: state.facts.epoch,
-            ordinary: list(&state.facts.ordinary),
-            doubtful: list(&state.facts.doubtful),
+            epoch: state.stored.facts.epoch,
+            ordinary: list(&state.stored.facts.ordinary),
+            doubtful: list(&state.stored.facts.doubtful),
         }
     }
 
@@ -41,16 +41,10 @@ impl SavedFacts {
         self.had_peer && self.keys.iter().any(|key| key_fingerprints.contains(key))
     }
 
-    pub(super) fn restore(&self, engine: &mut Engine, now: Time, is_of_cluster: bool) {
-        let unix_ms = engine.table().unix_millis(now);
+    /// The facts with their ages at this Unix time.
+    pub(super) fn stored(&self, unix_ms: u64) -> StoredFacts {
         let (ordinary, doubtful) = (self.ordinary.facts(unix_ms), self.doubtful.facts(unix_ms));
-        if is_of_cluster {
-            return engine
-                .restore_facts(now, StoredFacts { epoch: self.epoch, ordinary, doubtful });
-        }
-        for doubtful in [ordinary, doubtful] {
-            engine.restore_facts(now, StoredFacts { doubtful, ..StoredFacts::default() });
-        }
+        StoredFacts { epoch: self.epoch, ordinary, doubtful }
     }
 }
 
@@ -220,8 +214,10 @@ mod tests {
         let mut engine = crate::driver::publisher::tests::engine();
         let ban = serde_json::json!({ "name": "b", "until_ms": 60_000, "reason": "" });
         let ordinary = serde_json::from_value(serde_json::json!({ "older_bans": [ban] })).unwrap();
-        SavedFacts { ordinary, ..SavedFacts::default() }.restore(&mut engine, Time::ZERO, false);
-        let stored = engine.facts_to_store(Time::ZERO);
+        let facts = SavedFacts { ordinary, ..SavedFacts::default() }.stored(0);
+        let stored = headcount_swim::Stored { facts, is_foreign: true, ..Default::default() };
+        engine.restore(Time::ZERO, stored);
+        let stored = engine.stored(Time::ZERO).facts;
         assert_eq!([stored.ordinary, stored.doubtful].map(|it| it.older_bans.len()), [0, 1]);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::net::{self, Net, address, config, id, identity, name};
 use headcount_state::{Name, OwnAttributes, Serving, Standing, Status, Time};
-use headcount_swim::{Config, Engine, Event, SeedError};
+use headcount_swim::{Config, Engine, Event, SeedError, Stored, StoredMember};
 use headcount_wire::{Body, ClusterId};
 
 #[test]
@@ -328,7 +328,7 @@ fn an_older_process_of_the_same_name_gets_the_current_claim_with_the_ack() {
 fn a_life_that_ended_in_an_earlier_run_does_not_return() {
     let mut net = Net::new(2, &config());
     let (now, ended) = (net.now, net.engine(1).table().own_life());
-    net.engine(0).restore_ended_lives(now, [(id(1), ended)]);
+    net.engine(0).restore(now, Stored { ended: vec![(id(1), ended)], ..Stored::default() });
     assert!(net.engine(0).table().ended_lives().eq([(id(1), ended)]));
     net.join(1, 0);
     net.run(Duration::from_secs(10));
@@ -397,7 +397,10 @@ fn only_a_verdict_against_the_present_life_of_a_member_counts_as_refuted() {
 fn a_missing_member_of_the_state_file_keeps_its_address_and_its_zone() {
     let mut net = Net::new(1, &config());
     let missing = Name::new(&name(9)).expect("a name");
-    net.engine(0).restore_member((missing, address(9), "east".to_owned(), Duration::ZERO), None);
+    let (zone, now) = ("east".to_owned(), net.now);
+    let member =
+        StoredMember { name: missing, address: address(9), zone, version: None, missing_for: None };
+    net.engine(0).restore(now, Stored { members: vec![member], ..Stored::default() });
     net.run(config().detection_time * 4);
     let member = net.engine(0).missing_members().next().expect("a missing member");
     assert_eq!((member.address(), member.zone()), (address(9), "east"));

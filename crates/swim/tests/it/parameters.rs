@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::net::{Net, address, config, datagram, identity, name};
 use headcount_state::{Name, Status};
-use headcount_swim::{Config, Detector, Engine, Event, Parameters};
+use headcount_swim::{Config, Detector, Engine, Event, Parameters, Stored, StoredFacts};
 use headcount_wire::{Body, DatagramMessage};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -207,11 +207,9 @@ fn members_that_cannot_use_new_parameters_keep_their_own_and_request_them_once()
         (6, Parameters { period: SECOND * 600, ..usual }),
     ] {
         let (now, before) = (net.now, net.engine(2).stats().parameters_refused);
-        net.engine(0).restore_settings(
-            now,
-            Vec::new(),
-            (epoch, Some(Parameters { epoch, ..unusable })),
-        );
+        let facts =
+            StoredFacts::of_settings(epoch, Vec::new(), Some(Parameters { epoch, ..unusable }));
+        net.engine(0).restore(now, Stored { facts, ..Stored::default() });
         net.run(SECOND * 60);
         let refused = net.engine(2).stats().parameters_refused;
         assert!(refused > before && net.engine(2).parameter_conflict().is_some());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use headcount_fanout::Peers;
-use headcount_state::{Life, MemberId, Outcome, Time, Trust, Update};
+use headcount_state::{Outcome, Time, Trust, Update};
 
 use crate::detector::FailureDetector;
 use crate::engine::Engine;
@@ -54,17 +54,6 @@ impl Engine {
     /// Shifts the times at which members are probed. For the simulator.
     pub fn advance_probe_schedule(&mut self, now: Time, by: Duration) {
         self.detector.advance_clock(now, by);
-    }
-
-    /// Starts with the lives that had ended in an earlier run. Call it on a new engine.
-    pub fn restore_ended_lives(
-        &mut self,
-        now: Time,
-        lives: impl IntoIterator<Item = (MemberId, Life)>,
-    ) {
-        for (id, life) in lives {
-            self.shared.table.remember_ended(now, id, life);
-        }
     }
 }
 

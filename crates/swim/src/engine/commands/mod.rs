@@ -9,3 +9,4 @@ pub(crate) mod own;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod store;
+pub(crate) mod stored;

@@ -1,9 +1,10 @@
 //! What arrives from other members: datagrams, frames, and the facts and proofs that they carry.
 
-pub(crate) mod facts;
+mod facts;
 mod frames;
 mod newcomer;
 mod parameters;
 mod receive;
+mod sharing;
 mod tunnel;
 mod wills;

@@ -38,9 +38,7 @@ pub(crate) fn of_node(error: NodeError) -> PyErr {
         NodeError::NoAnswer { .. } if !error.may_have_run() => NotDeliveredError::new_err(text),
         NodeError::NoAnswer { .. } => NoAnswerError::new_err(text),
         NodeError::Stopped => NotRunningError::new_err(text),
-        NodeError::Ban(_) => LimitError::new_err(
-            "64 names are banned or were forgotten within the last minute; try again in a minute",
-        ),
+        NodeError::Ban(_) => LimitError::new_err(text),
         NodeError::Randomness(_) => HeadcountError::new_err(text),
         _ => ConfigError::new_err(text),
     }

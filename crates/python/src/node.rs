@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use headcount::Doubt;
+use headcount::ForgetOutcome;
 use headcount::NodeError;
 use headcount::member::Tags;
 use headcount::ownership::OwnershipChanges;
@@ -26,9 +26,6 @@ use crate::seed_port::SeedPorts;
 use crate::source::{Source, Value};
 use crate::store::Store;
 use crate::{bind, service};
-
-/// How long the name of a forgotten member is banned: long enough for all members to notice.
-const FORGET_BAN: Duration = Duration::from_secs(60);
 
 #[pyclass(frozen, module = "headcount._native")]
 pub(crate) struct Node {
@@ -235,21 +232,24 @@ impl Node {
     }
 
     fn forget(&self, name: String) -> PyResult<Source> {
-        let node = self.running()?;
-        // Once the record of a failed member has expired, only the problems name it, and their list
-        // may be cut short.
-        let may_be_missing = || {
-            let mut problems = node.problems().into_iter();
-            problems.any(|it| it.about.as_ref() == Some(&name) || it.kind == "more_members")
-        };
-        match node.member(&name) {
-            Some(member) if member.is_live() => Err(invalid(
-                "member",
-                format!("{name} is live; stop it, or wait until it has failed"),
-            )),
-            None if !may_be_missing() => Err(of_node(NodeError::UnknownMember(name))),
-            _ => self.run(|node| async move { node.evict(&name, FORGET_BAN, "forgotten").await }),
-        }
+        let node = self.running()?.clone();
+        spawn(async move {
+            let forgotten = node.forget_with_outcomes(vec![name]).await.map_err(of_node)?;
+            forgotten.result.into_iter().try_for_each(|(name, outcome)| match outcome {
+                ForgetOutcome::Forgotten => Ok(()),
+                ForgetOutcome::Unknown => Err(of_node(NodeError::UnknownMember(name))),
+                ForgetOutcome::Live => {
+                    let problem =
+                        format!("{name} is live; stop it, wait until it has failed, or call evict");
+                    Err(invalid("member", problem))
+                }
+            })
+        })
+    }
+
+    fn evict(&self, name: String, seconds: f64, reason: String) -> PyResult<Source> {
+        let time = duration("duration", seconds)?;
+        self.run(|node| async move { node.evict(&name, time, reason).await })
     }
 
     fn call(

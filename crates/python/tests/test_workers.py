@@ -1,5 +1,6 @@
 """Worker processes that share their settings, and that are replaced."""
 
+import asyncio
 import errno
 import socket
 from contextlib import suppress
@@ -108,6 +109,19 @@ async def test_a_forgotten_member_is_not_missing_anywhere():
         await cluster.until(lambda: all(it.health().missing and not it.members["n2"].is_live for it in cluster))
         await node.forget(node.members["n2"])
         await cluster.until(lambda: all(it.health()[:4] == ("HEALTHY", 2, 0, 0) for it in cluster))
+
+
+async def test_forget_bans_nobody_and_evict_does():
+    async with Cluster(2) as cluster:
+        node = cluster["n0"]
+        cluster.kill("n1")
+        await cluster.until(lambda: node.health().missing and not node.members["n1"].is_live)
+        await node.forget("n1")
+        returned = cluster.add("n1")
+        # A ban would last a minute.
+        await cluster.until(lambda: returned.doubt is None and node.members["n1"].is_live, timeout=20)
+        await node.evict("n1", duration=60)
+        await cluster.until(lambda: returned.doubt == "excluded")
 
 
 def test_a_blocking_node_forgets_a_member():

@@ -108,14 +108,22 @@ class Node(BaseNode):
         await result(self._node.set_seeds(to_list("seeds", seeds)))
 
     async def forget(self, member: Member | str) -> None:
-        """Stop counting a failed member as missing, in the whole cluster. Its name is banned for one minute.
+        """Stop counting a failed member as missing, in the whole cluster.
+
+        It returns once another host and the state file have the change, or logs a warning after 3 s.
 
         Raises:
             ConfigError: The member is live.
             UnknownMemberError: This node knows no member of this name.
-            LimitError: 64 names are banned already.
         """
         await result(self._node.forget(to_name(member)))
+
+    async def evict(self, member: Member | str, *, duration: float = 3600.0, reason: str = "") -> None:
+        """Remove a member from the cluster, even a live one, and ban its name for `duration` seconds.
+
+        It waits as `forget` does. Raises `LimitError` if 64 names are banned already.
+        """
+        await result(self._node.evict(to_name(member), duration, reason))
 
     async def call(self, member: Member | str, service: str, body: Data = b"", *, repeatable: bool = False) -> bytes:
         """Call a service of a member with up to 4 MiB, and return its answer, or raise a `CallError`.

@@ -2,7 +2,6 @@
 //! Every host has a state file.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::time::Duration;
 
 use headcount::store::SharedMap;
@@ -13,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{LEAVE, SECOND, SETTLE, address};
+use super::{LEAVE, SECOND, SETTLE, address, crash};
 use crate::histories::in_virtual_time;
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
@@ -76,14 +75,7 @@ impl World {
             return self.cluster.kill(host).await;
         }
 
-        // A node of a `Cluster` writes its files when it ends, which a killed process does not.
-        let paths = [format!("{host}.maps"), host.to_owned()].map(|it| self.folder.path().join(it));
-        let contents = paths.each_ref().map(|path| fs::read(path).ok());
-        self.cluster.kill(host).await;
-        for (path, content) in paths.iter().zip(contents) {
-            let _ = fs::remove_file(path);
-            content.inspect(|content| fs::write(path, content).expect("a writable folder"));
-        }
+        crash(&mut self.cluster, self.folder.path(), host).await;
         for write in self.writes.values_mut().flatten() {
             if write.at.elapsed() < if write.host == host { SAVED_AFTER } else { COPY_SAVED_AFTER }
             {

@@ -1,0 +1,199 @@
+//! A confirmed `evict`, `unban`, `forget` or `set` survives the end of its node.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use headcount::config::Detector;
+use headcount::testing::Cluster;
+use headcount::{ForgetOutcome, Node};
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use tokio::time::{Instant, sleep};
+
+use super::{DAY, LEAVE, SECOND, SETTLE, address, bans, crash, missing};
+use crate::histories::in_virtual_time;
+
+const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
+
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    Evict,
+    Unban,
+    Forget,
+    Set,
+}
+
+impl Change {
+    const ALL: [Change; 4] = [Change::Evict, Change::Unban, Change::Forget, Change::Set];
+
+    /// Returns the warning.
+    async fn make(self, node: &Node) -> Option<String> {
+        match self {
+            Change::Evict => {
+                node.evict_with_warning("new", DAY, String::new()).await.map(|it| it.warning)
+            }
+            Change::Unban => node.unban_with_warning("old").await.map(|it| it.warning),
+            Change::Forget => {
+                node.forget_with_outcomes(vec!["dead".into()]).await.map(|it| it.warning)
+            }
+            Change::Set => {
+                let set = node.set_parameters_with_warning(Detector::Observers, SECOND * 6);
+                set.await.map(|it| it.warning)
+            }
+        }
+        .expect("the node runs")
+    }
+
+    fn holds_at(self, node: &Node) -> bool {
+        match self {
+            Change::Evict => bans(node).contains("new"),
+            Change::Unban => !bans(node).contains("old"),
+            Change::Forget => !missing(node).contains("dead"),
+            Change::Set => node.parameters().detection_time == SECOND * 6,
+        }
+    }
+}
+
+async fn start(cluster: &mut Cluster, folder: &Path, host: &str) {
+    cluster.add(host, |it| it.seeds((1..=4).map(address)).state_file(folder.join(host))).await;
+}
+
+/// `old` is banned, and `dead` is missing.
+async fn prepared(seed: u64, folder: &Path, hosts: &[&str]) -> Cluster {
+    let mut cluster = Cluster::new(seed);
+    for host in hosts {
+        start(&mut cluster, folder, host).await;
+    }
+    cluster.add("dead", |it| it).await;
+    sleep(SECOND * 6).await;
+    cluster.kill("dead").await;
+    cluster.node("a").evict("old", DAY, "").await.expect("the node runs");
+    sleep(SETTLE).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_is_at_a_peer_within_a_few_round_trips() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = prepared(0, folder.path(), &HOSTS).await;
+    cluster.delay(SECOND / 100, HOSTS, HOSTS);
+    for change in Change::ALL {
+        let began = Instant::now();
+        assert_eq!(change.make(cluster.node("a")).await, None);
+        assert!(began.elapsed() < SECOND / 4, "{change:?}: {:?}", began.elapsed());
+        assert!(HOSTS[1..].iter().any(|host| change.holds_at(cluster.node(host))), "{change:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn behind_a_cut_a_change_warns_after_three_seconds_and_then_at_once() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = prepared(0, folder.path(), &HOSTS[..3]).await;
+    cluster.cut(["a"], ["b", "c"]);
+    for (change, longest) in [(Change::Evict, SECOND * 3), (Change::Unban, Duration::ZERO)] {
+        let began = Instant::now();
+        assert!(change.make(cluster.node("a")).await.unwrap().contains("no other member"));
+        assert!(began.elapsed() <= longest, "{:?}", began.elapsed());
+        sleep(SECOND * 5).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_node_warns_only_if_it_cannot_write_its_state_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::new(0);
+    let node = cluster.add("a", |it| it.state_file(folder.path().join("a"))).await;
+    assert_eq!(Change::Evict.make(&node).await, None);
+    assert!(fs::read_to_string(folder.path().join("a")).unwrap().contains("\"new\""));
+    drop(folder);
+    assert!(Change::Set.make(&node).await.unwrap().contains("not in the state file"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_delivers_a_change_that_no_peer_has_confirmed() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = prepared(0, folder.path(), &HOSTS[..2]).await;
+    cluster.delay(SECOND / 20, &HOSTS[..2], &HOSTS[..2]);
+    let a = cluster.node("a").clone();
+    assert!(tokio::time::timeout(SECOND / 1_000, Change::Evict.make(&a)).await.is_err());
+    a.leave(LEAVE).await;
+    cluster.kill("a").await;
+    assert!(Change::Evict.holds_at(cluster.node("b")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn forget_has_an_outcome_for_each_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = prepared(0, folder.path(), &HOSTS[..2]).await;
+    let (node, names) = (cluster.node("a"), ["dead", "b", "typo"]);
+    let forgotten = node.forget_with_outcomes(names.map(String::from).into()).await.unwrap();
+    let outcomes = Vec::from_iter(forgotten.result.into_iter().map(|(_, outcome)| outcome));
+    assert_eq!(outcomes, [ForgetOutcome::Forgotten, ForgetOutcome::Live, ForgetOutcome::Unknown]);
+    assert_eq!(node.forget(&names).await.unwrap(), ["dead"]);
+}
+
+/// Returns how many changes were confirmed.
+async fn history(seed: u64) -> usize {
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+    let folder = tempfile::tempdir().expect("a folder");
+    let folder = folder.path();
+    let mut hosts = HOSTS[..rng.random_range(2..=HOSTS.len())].to_vec();
+    let mut cluster = prepared(seed, folder, &hosts).await;
+    let mut changes = Change::ALL;
+    changes.shuffle(&mut rng);
+
+    let mut confirmed = Vec::new();
+    for change in changes {
+        hosts.shuffle(&mut rng);
+        let (own, others) = (hosts[0], &hosts[1..]);
+        match rng.random_range(0..6) {
+            0 => cluster.cut([own], &others[..rng.random_range(1..=others.len())]),
+            1 => cluster.lose(0.3, &hosts, &hosts),
+            2 => cluster.delay(SECOND / rng.random_range(5..50), &hosts, &hosts),
+            _ => {}
+        }
+        sleep(SECOND.mul_f64(rng.random())).await;
+        confirmed.extend(change.make(cluster.node(own)).await.is_none().then_some(change));
+
+        // Either the node with its file is lost, or all other files are, or all hosts only crash.
+        let (ended, lost): (&[&str], &[&str]) = match rng.random_range(0..3) {
+            0 => (&hosts[..1], &hosts[..1]),
+            1 => (&hosts, others),
+            _ => (&hosts, &[]),
+        };
+        for host in ended {
+            if rng.random_bool(0.3) {
+                cluster.node(host).leave(LEAVE).await;
+            }
+            crash(&mut cluster, folder, host).await;
+        }
+        lost.iter().for_each(|host| _ = fs::remove_file(folder.join(host)));
+        cluster.heal();
+        for host in ended.iter().rev() {
+            start(&mut cluster, folder, host).await;
+        }
+        cluster.agreement().await;
+        sleep(SETTLE * 2).await;
+        for (node, change) in
+            cluster.nodes().flat_map(|node| confirmed.iter().map(move |it| (node, it)))
+        {
+            assert!(change.holds_at(node), "{} has lost {change:?}", node.name());
+        }
+    }
+    confirmed.len()
+}
+
+#[test]
+fn confirmed_changes_hold_in_random_histories() {
+    let seeds = headcount_tiers::seeds(0..10, 500);
+    let mut confirmed = 0;
+    for seed in seeds.clone() {
+        confirmed += std::panic::catch_unwind(|| in_virtual_time(history(seed))).unwrap_or_else(|_| {
+            panic!("replay with: HEADCOUNT_TEST_SEED={seed} cargo test -p headcount --test it confirmed_changes_hold")
+        });
+    }
+    eprintln!("{confirmed} changes were confirmed");
+    assert!(confirmed >= 2 * seeds.count(), "too few changes were checked");
+}

@@ -120,7 +120,7 @@ pub(crate) fn has_tag(member: &MemberView, tag: &str) -> bool {
     let has = |key: &str, value: &str| member.tags.get(key).is_some_and(|it| it == value);
     match tag.split_once('=') {
         Some((key, value)) => {
-            has(key, value) || tag::of_word(tag).is_ok_and(|(key, value)| has(&key, &value))
+            has(key, value) || tag::unchecked(tag).is_ok_and(|(key, value)| has(&key, &value))
         }
         None => member.tags.contains_key(tag) || member.tags.contains_key(text::clean(tag)),
     }

@@ -3,6 +3,8 @@
 use headcount::text;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
+use crate::api::SESSION_TAG;
+
 /// The characters of a tag that a query escapes.
 const IN_QUERY: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'=').remove(b',').remove(b'-').remove(b'_').remove(b'.');
@@ -28,12 +30,28 @@ impl Place {
 
 /// Parses the value of `--tag`.
 pub(crate) fn of_flag(text: &str) -> Result<(String, String), String> {
-    parse(text, Place::Flag)
+    parse(text, Place::Flag).and_then(|tag| check_key(&tag.0).map(|()| tag))
 }
 
 /// Parses a tag that follows no flag.
 pub(crate) fn of_word(text: &str) -> Result<(String, String), String> {
+    unchecked(text).and_then(|tag| check_key(&tag.0).map(|()| tag))
+}
+
+/// Parses a tag whose key may be reserved, as in a filter.
+pub(crate) fn unchecked(text: &str) -> Result<(String, String), String> {
     parse(text, Place::Word)
+}
+
+/// Refuses the key of a tag that no user may set. Its member would count as a session, not as a
+/// host.
+pub(crate) fn check_key(key: &str) -> Result<(), String> {
+    if key == SESSION_TAG {
+        return Err(format!(
+            "the tag {SESSION_TAG} is reserved for HTTP sessions; use another key"
+        ));
+    }
+    Ok(())
 }
 
 /// Checks the value of `--tag` in a filter, which may be only a key.

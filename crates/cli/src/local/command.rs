@@ -136,7 +136,10 @@ fn tag(text: &str) -> Result<Command, String> {
     let (nodes, tags) = words.split_at(first_tag);
     let parse = |word: &&str| match tag::ambiguity(word, tag::Place::Word) {
         Some(problem) => Err(format!("{word:?} {problem}")),
-        None => tag::of_word(word).map_err(|_| misuse("tag")),
+        None => {
+            let tag = tag::unchecked(word).map_err(|_| misuse("tag"))?;
+            tag::check_key(&tag.0).map(|()| tag)
+        }
     };
     let tags = tags.iter().map(parse).collect::<Result<_, _>>()?;
     let nodes = words_of(&nodes.join(" "));

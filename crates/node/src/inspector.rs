@@ -1,4 +1,5 @@
-//! Reads the view of any node over its gossip port, without joining its cluster.
+//! Reads the view of any node over its gossip port, or gives it an order, without joining its
+//! cluster.
 //!
 //! This module serves the `headcount` program and the Python package. It is no stable interface.
 
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::builder::Builder;
 use crate::error::NodeError;
 use crate::lookup::lookup;
+use crate::node::changes::Changed;
 use crate::release::is_too_old;
 use crate::rpc::request::{Reply, read_reply};
 use crate::shared::remote_view::RemoteView;
@@ -33,6 +35,8 @@ use crate::transport::udp::without_delay;
 use crate::view::details::{BanDocument, Details};
 pub use crate::view::doubt::DoubtView;
 pub use crate::view::history::{FailureDocument, HistoryDocument};
+use crate::view::orders::OrderResult;
+pub use crate::view::orders::{Done, Order};
 pub use crate::view::vitals::VitalsView;
 use crate::view::{HealthView, QuorumView, RemoteDocument, View};
 pub use crate::voters::VotersView;
@@ -51,6 +55,8 @@ pub struct Inspector {
     keys: StreamKeys,
     /// See [`Inspector::with_history`].
     history: Option<String>,
+    /// See [`Inspector::order`].
+    order: Option<String>,
     key_warning: Option<String>,
 }
 
@@ -82,6 +88,9 @@ pub struct Inspection {
     pub voters: Option<VotersView>,
     /// `None` without [`Inspector::with_history`].
     pub history: Option<HistoryDocument>,
+    /// Why each absent peer of its state file, or of its latest silence, is absent.
+    pub absent_peers: BTreeMap<String, String>,
+    order_result: Option<OrderResult>,
 }
 
 /// Why a node cannot be inspected.
@@ -123,6 +132,9 @@ pub enum InspectError {
     /// reply tells it.
     #[error("it runs {}; upgrade it", .0.as_ref().map_or("an old release".to_owned(), |it| format!("release {it}")))]
     OldRelease(Option<String>),
+    /// The node has refused an order, and changed nothing.
+    #[error("{0}")]
+    OrderRefused(String),
     /// The reply cannot be decoded.
     #[error("its answer is invalid: {0}")]
     Invalid(String),
@@ -154,7 +166,7 @@ impl Inspector {
             let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
             // The id matters only for datagrams, and an inspector sends none.
             let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
-            Ok(Inspector { cluster, keys, history: None, key_warning })
+            Ok(Inspector { cluster, keys, history: None, order: None, key_warning })
         })
     }
 
@@ -227,6 +239,26 @@ impl Inspector {
         }
     }
 
+    /// Has the node at the first of these addresses change its cluster. The node must be of this
+    /// inspector's cluster.
+    ///
+    /// # Errors
+    /// See [`InspectError`]. After `Silent`, `Closed` and `Io`, the change may have been made.
+    pub async fn order(
+        &self,
+        addresses: &[SocketAddr],
+        order: &Order,
+        deadline: Duration,
+    ) -> Result<Changed<Done>, InspectError> {
+        let order = Some(serde_json::to_string(order).map_err(invalid)?);
+        let cluster = ClusterId::of(&self.cluster);
+        let found =
+            Inspector { order, ..self.clone() }.read_view(cluster, addresses, deadline).await?;
+        // A release that does not know orders sends only its view.
+        let result = found.order_result.ok_or(InspectError::OldRelease(found.release))?;
+        result.map_err(InspectError::OrderRefused)
+    }
+
     /// Finds out the name of a node's cluster.
     ///
     /// The name is in the node's view, but a request for the view needs the cluster's id. So this
@@ -292,6 +324,7 @@ impl Inspector {
         let mut header = RequestHeader::default();
         header.is_inspection = true;
         header.history.clone_from(&self.history);
+        header.order.clone_from(&self.order);
         let request = Request::View.encode(cluster, &header);
         let exchange = async {
             let mut connection = self.open(addresses).await?;
@@ -363,6 +396,8 @@ impl Inspector {
             notes,
             voters,
             history,
+            absent_peers,
+            order_result,
             ..
         } = serde_json::from_value(details).map_err(|error| match release.as_deref() {
             Some(release) if !is_too_old(release) => invalid(error),
@@ -397,6 +432,8 @@ impl Inspector {
             notes,
             voters,
             history,
+            absent_peers,
+            order_result,
         })
     }
 }

@@ -45,6 +45,8 @@ pub struct RequestHeader {
     /// The inspector also asks for the history of the member with this name, or of all members if
     /// it is empty.
     pub history: Option<String>,
+    /// The inspector asks for this change first, as JSON.
+    pub order: Option<String>,
 }
 
 /// A request.
@@ -75,6 +77,7 @@ impl Request {
             Request::View => Kind::View(proto::ViewRequest {
                 details: header.is_inspection,
                 history: header.history.clone(),
+                order: header.order.clone(),
             }),
             Request::Store(message) => Kind::Store(store::to_proto(message)),
             Request::Call { service, body } => {
@@ -104,6 +107,7 @@ impl Request {
             depth: u8::try_from(depth).unwrap_or(u8::MAX),
             is_inspection: inspection.is_some(),
             history: inspection.and_then(|view| view.history.clone()),
+            order: inspection.and_then(|view| view.order.clone()),
         };
         Ok((header, from_proto(kind.ok_or(DecodeError::invalid("request.kind"))?)?))
     }

@@ -1,4 +1,4 @@
-//! Reads from any node over its gossip port, without joining its cluster.
+//! Asks any node over its gossip port, without joining its cluster.
 //!
 //! Only TCP is used. `diff`, `rtt`, `view --census`, `wait --converged` and the web UI connect to
 //! each member directly, also to members that are listed as down. If the user gives no cluster
@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use headcount::inspector::{HistoryDocument, InspectError, Inspection, Inspector};
+use headcount::inspector::{Done, HistoryDocument, InspectError, Inspection, Inspector, Order};
 use headcount::keys::Ticket;
 use headcount::text::{clean, shell_word};
 use headcount::view::{MemberView, RemoteDocument, View};
@@ -19,9 +19,9 @@ use crate::api::restarts::ReleaseView;
 use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, TICKET_VARIABLE};
 use crate::assessment::State;
-use crate::client::DEADLINE;
 use crate::client::connect::resolve;
 use crate::client::survey::{Asker, DOWN_DEADLINE};
+use crate::client::{CHANGE_DEADLINE, DEADLINE};
 use crate::failure::Failure;
 use crate::input;
 use crate::show::terminal::remark;
@@ -35,8 +35,8 @@ const MEMBER_DEADLINE: Duration = Duration::from_secs(3);
 /// no other command.
 #[derive(Clone, clap::Args)]
 pub(crate) struct NodeArgs {
-    /// Reads from the node at this gossip address, such as one embedded in a service, without
-    /// joining its cluster
+    /// Asks the node at this gossip address, such as one embedded in a service, without joining its
+    /// cluster
     #[arg(long, value_name = "HOST:PORT", value_parser = input::node)]
     node: Option<String>,
 
@@ -161,6 +161,23 @@ impl NodeClient {
         // A command that keeps asking must notice if another cluster takes over the address.
         self.settled.get_or_init(|| self.initial.clone());
         Ok(found)
+    }
+
+    /// Has the node change its cluster. Warns if the change may still be lost.
+    ///
+    /// # Errors
+    /// The node does not answer, refuses, or is too old.
+    pub(super) async fn order(&self, order: &Order) -> Result<Done, Failure> {
+        if self.settled.get().is_none() {
+            self.inspect().await?;
+        }
+        let resolved = resolve("node", &self.address).await?;
+        let changed = self.inspector().order(&resolved, order, CHANGE_DEADLINE).await;
+        let changed = changed.map_err(|error| failure(&self.address, &error))?;
+        if let Some(warning) = changed.warning {
+            crate::output::note(&format!("warning: {warning}"));
+        }
+        Ok(changed.result)
     }
 
     /// The node's history of one member, or of all members. Call it after a request for the view,
@@ -308,7 +325,9 @@ fn failure(address: &str, error: &InspectError) -> Failure {
         InspectError::Http => {
             return Failure::Input(format!("node {address}: {error}; for an agent, use --agent"));
         }
-        InspectError::OldRelease(_) => return Failure::Input(format!("node {address}: {error}")),
+        InspectError::OldRelease(_) | InspectError::OrderRefused(_) => {
+            return Failure::Input(format!("node {address}: {error}"));
+        }
         InspectError::Closed(_) => "pass --cluster the name of its cluster, or check the address",
         InspectError::OtherCluster { .. } => "pass --cluster that name, or check the address",
         InspectError::Busy => "try again, or ask another node",

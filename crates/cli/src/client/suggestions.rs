@@ -6,19 +6,14 @@ use crate::show::command::{in_backticks, unquoted, with_flags};
 
 /// The suggested commands that take `--agent` and `--node`. A remedy names `doctor`, `lead` and
 /// `agent` only for use on another host, so they are in neither list.
-const READING: [&str; 6] = ["explain", "health", "members", "report", "rtt", "view"];
+const WITH_NODE: [&str; 9] =
+    ["evict", "explain", "forget", "health", "members", "report", "rtt", "unban", "view"];
 
 /// The suggested commands that take only `--agent`.
-const AGENT_ONLY: [&str; 7] = ["evict", "forget", "leaders", "resume", "set", "unban", "undrain"];
+const AGENT_ONLY: [&str; 4] = ["leaders", "resume", "set", "undrain"];
 
 /// The methods of `Node` with which a service does what such a command does.
-const METHODS: [(&str, &str); 5] = [
-    ("evict", "evict"),
-    ("forget", "forget"),
-    ("set", "set_parameters"),
-    ("unban", "unban"),
-    ("undrain", "set_serving"),
-];
+const METHODS: [(&str, &str); 2] = [("set", "set_parameters"), ("undrain", "set_serving")];
 
 /// The flags that select an agent or a node. Each begins with a space.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +46,7 @@ impl Flags<'_> {
             let command = &text[place.clone()];
             let Some(arguments) = command.strip_prefix("headcount ") else { continue };
             let name = arguments.split(' ').next().unwrap_or_default();
-            let is_reading = READING.contains(&name);
+            let takes_node = WITH_NODE.contains(&name);
             let is_agent_only = AGENT_ONLY.contains(&name);
 
             if is_agent_only && matches!(self, Flags::Node(_)) {
@@ -65,9 +60,9 @@ impl Flags<'_> {
             let (command, flags) = match (self, unquoted(command, " --node ").next()) {
                 // The node's own address lacks the keys, and any forwarded port, that the user has
                 // given.
-                (Flags::Node(flags), Some(at)) if is_reading => (&command[..at], flags),
-                (Flags::Node(flags), None) if is_reading => (command, flags),
-                (Flags::Agent(flags), None) if is_reading || is_agent_only => (command, flags),
+                (Flags::Node(flags), Some(at)) if takes_node => (&command[..at], flags),
+                (Flags::Node(flags), None) if takes_node => (command, flags),
+                (Flags::Agent(flags), None) if takes_node || is_agent_only => (command, flags),
                 _ => (command, ""),
             };
             result.extend([&text[copied..place.start], &with_flags(command, flags)]);
@@ -84,14 +79,8 @@ fn with_words(before: &str, arguments: &str) -> String {
         return goal.strip_suffix(", as").unwrap_or(goal).to_owned();
     }
 
-    let (name, operands) = arguments.split_once(' ').unwrap_or((arguments, ""));
-    let operand = |word: &str| word.strip_prefix("-- ").unwrap_or(word).to_owned();
-    let action = match (operands, operands.strip_prefix("--for 1s ")) {
-        ("", _) => format!("{name} it"),
-        ("--all-down", _) => format!("{name} all members that are down"),
-        (_, Some(member)) => format!("{name} {} for 1 s", operand(member)),
-        (_, None) => format!("{name} {}", operand(operands)),
-    };
+    let action =
+        if arguments.contains(' ') { arguments.to_owned() } else { format!("{arguments} it") };
     match before.strip_suffix("run ") {
         Some(before) => format!("{before}{action}"),
         None if before.is_empty() || before.ends_with("; ") => {
@@ -109,8 +98,10 @@ fn how_to_act(commands: &[&str]) -> String {
     let methods = METHODS.iter().filter(|(command, _)| commands.contains(command));
     let methods = Vec::from_iter(methods.map(|(_, method)| format!("`Node::{method}`")));
     match methods.join(" and ").as_str() {
-        "" => " (--node only reads: use an agent)".to_owned(),
-        methods => format!(" (--node only reads: use an agent, or {methods} in the service)"),
+        "" => " (not possible with --node: use an agent)".to_owned(),
+        methods => {
+            format!(" (not possible with --node: use an agent, or {methods} in the service)")
+        }
     }
 }
 
@@ -143,8 +134,7 @@ mod tests {
             (
                 "`headcount view --census --node h:1`, or `headcount forget b`",
                 "`headcount view --census --node h:1`, or `headcount forget b -a`",
-                "`headcount view --census -n`, or forget b (--node only reads: use an agent, or \
-                 `Node::forget` in the service)",
+                "`headcount view --census -n`, or `headcount forget b -n`",
             ),
         ] {
             assert_eq!(Flags::Agent(" -a").add_to(text), with_agent);
@@ -155,26 +145,6 @@ mod tests {
     #[test]
     fn with_node_a_command_that_needs_an_agent_is_put_into_words() {
         for (text, words, means) in [
-            (
-                "run `headcount evict --for 1s -- -a`, `headcount forget b`; this removes",
-                "evict -a for 1 s, forget b; this removes",
-                ", or `Node::evict` and `Node::forget` in the service",
-            ),
-            (
-                "restart them or run `headcount forget --all-down`",
-                "restart them or forget all members that are down",
-                ", or `Node::forget` in the service",
-            ),
-            (
-                "`headcount forget 'a` b'` removes it",
-                "a request to forget 'a` b' removes it",
-                ", or `Node::forget` in the service",
-            ),
-            (
-                "evicted; `headcount unban b` lets it return",
-                "evicted; a request to unban b lets it return",
-                ", or `Node::unban` in the service",
-            ),
             (
                 "change the cluster with `headcount set --detector swim`, or upgrade",
                 "change the cluster, or upgrade",
@@ -192,7 +162,7 @@ mod tests {
             ),
             ("end that with `headcount resume db`", "end that", ""),
         ] {
-            let expected = format!("{words} (--node only reads: use an agent{means})");
+            let expected = format!("{words} (not possible with --node: use an agent{means})");
             assert_eq!(Flags::Node(" -n").add_to(text), expected);
         }
     }
@@ -200,12 +170,12 @@ mod tests {
     #[test]
     fn the_lists_match_the_flags_of_the_commands() {
         let program = crate::Cli::command();
-        for command in READING.iter().chain(&AGENT_ONLY) {
+        for command in WITH_NODE.iter().chain(&AGENT_ONLY) {
             let arguments = || program.find_subcommand(command).unwrap().get_arguments();
             let takes = |flag| arguments().any(|argument| argument.get_long() == Some(flag));
             assert_eq!(
                 (takes("agent"), takes("node")),
-                (true, READING.contains(command)),
+                (true, WITH_NODE.contains(command)),
                 "{command}"
             );
         }

@@ -94,8 +94,7 @@ fn a_dead_member_of_an_embedded_cluster_is_shown_and_looking_changes_no_table() 
     assert_eq!(down["members"].as_array().map(Vec::len), Some(1));
     assert_says(&cluster.run(&["health"]), 1, "2 of 3 members are up");
     let doctor = cluster.run(&["doctor"]);
-    assert_says(&doctor, 1, "or forget 'c; d' if it does not return (--node only reads: ");
-    assert!(!doctor.stdout.contains("headcount forget"), "{}", doctor.stdout);
+    assert_says(&doctor, 1, &format!("`headcount forget 'c; d' --node {node} --cluster {name}`"));
     assert_says(&cluster.run(&["explain", "c; d"]), 0, "declared down by");
     assert_says(&cluster.run(&["diff", "a", "b"]), 0, "a and b see the same members");
     assert_says(&cluster.run(&["view", "--census"]), 0, "1 view among 2 nodes: converged");
@@ -375,4 +374,43 @@ fn a_table_of_1000_members_is_read_whole() {
     let view = cluster.run(&["members", "--json"]).json();
     assert_eq!(view["members"].as_array().map(Vec::len), Some(1_000));
     assert_eq!(view["members"][999]["tags"], json!({"role": "api"}));
+}
+
+#[test]
+fn an_embedded_cluster_is_repaired_from_the_shell() {
+    let cluster = Embedded::start(&["a", "b", "c", "d"], |node| node);
+    let peer = &cluster.nodes[1];
+    [2, 3].into_iter().for_each(|index| cluster.kill(index));
+    assert_says(&cluster.run(&["forget", "b", "--yes"]), 2, "is up");
+    assert_says(&cluster.run(&["forget", "typo", "--yes"]), 2, "is unknown");
+    assert_says(&cluster.run(&["forget", "c", "--yes"]), 0, "c is forgotten");
+    assert_says(&cluster.run(&["forget", "--all-down", "--yes"]), 0, "forgot 1 member");
+    eventually("the cluster is healthy", || cluster.run(&["health"]).code == Some(0));
+
+    let evicted = cluster.run(&["evict", "x", "--yes", "--reason", "a test"]);
+    assert_says(&evicted, 0, "`headcount unban --node ");
+    assert_eq!((evicted.stderr.as_str(), peer.bans().len()), ("", 1));
+    assert_says(&cluster.run(&["bans"]), 0, "a test");
+    assert_says(&cluster.run(&["unban", "x"]), 0, "x may return");
+    assert_eq!(peer.bans(), []);
+    assert_says(&cluster.run(&["unban", "x"]), 2, "there is no ban of x");
+
+    let _frozen = cluster.runtime.block_on(headcount::testing::freeze(peer));
+    assert_says(
+        &cluster.run(&["evict", "y", "--yes"]),
+        0,
+        "warning: no other member has confirmed",
+    );
+}
+
+#[test]
+fn an_order_to_an_encrypted_node_needs_its_key() {
+    let key = keys::generate().expect("a key").to_text();
+    let cluster = Embedded::start(&["a"], |node| node.keys(&key));
+    let (address, name) = (cluster.nodes[0].address().to_string(), cluster_name());
+    let evict = ["evict", "x", "--yes", "--node", &address, "--cluster", &name];
+    assert_says(&headcount(&evict), 2, "it is encrypted");
+    assert_eq!(cluster.nodes[0].bans(), []);
+    assert_says(&headcount_with(&[("HEADCOUNT_KEYS", &key)], &evict), 0, "x stays out");
+    assert_eq!(cluster.nodes[0].bans().len(), 1);
 }

@@ -1,4 +1,4 @@
-//! Answers inspectors: clients that read a node's view without being members.
+//! Answers inspectors: clients that read a node's view, or give it an order, without being members.
 //!
 //! They have capacity of their own and take turns, so that no number of them costs the members a
 //! slot, or the node more than a small share of its time.
@@ -7,13 +7,14 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use headcount_state::Name;
+use headcount_wire::RequestHeader;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep_until};
 
 use crate::node::WeakNode;
 use crate::task::spawn_blocking;
-use crate::view::details;
 use crate::view::history::HistoryDocument;
+use crate::view::{details, orders};
 
 /// At most this many inspectors wait for their turn or read their reply. Further ones are refused.
 const INSPECTORS_MAX: usize = 16;
@@ -52,20 +53,26 @@ impl Inspections {
         self.room.try_acquire().ok()
     }
 
-    /// Waits for the next turn, and returns the encoded reply. `None` if the node is gone.
-    /// `history` is the name of the member whose history is wanted, or empty for all members.
+    /// Waits for the next turn, carries out any order, and returns the encoded reply. `None` if the
+    /// node is gone. `is_trusted`: whether the inspector may give orders.
     pub(crate) async fn reply(
         &self,
         name: &Name,
         members: usize,
-        history: Option<String>,
+        RequestHeader { history, order, .. }: RequestHeader,
+        is_trusted: bool,
     ) -> Option<Vec<u8>> {
         sleep_until(self.take_turn(members + history.as_ref().map_or(0, |_| HISTORY_WEIGHT))).await;
         let node = self.node.get()?.upgrade()?;
+        let result = match order {
+            Some(order) => Some(orders::carry_out(&node, &order, is_trusted).await),
+            None => None,
+        };
         let name = name.clone();
-        let Some(member) = history else { return Some(details::reply(&node, &name, None)) };
+        let Some(member) = history else { return Some(details::reply(&node, &name, None, result)) };
         // This task may share its thread with the protocol.
-        let reply = move || details::reply(&node, &name, Some(HistoryDocument::of(&node, &member)));
+        let reply =
+            move || details::reply(&node, &name, Some(HistoryDocument::of(&node, &member)), result);
         spawn_blocking(reply).await.ok()
     }
 

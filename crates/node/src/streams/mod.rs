@@ -50,7 +50,7 @@ pub(crate) enum StreamInput<S> {
     /// A peer opened a stream, and has a key of this node if one is needed.
     Accepted { from: SocketAddr, connection: Connection<S> },
     /// A member has a request.
-    Requested(Connection<S>),
+    Requested { from: SocketAddr, connection: Connection<S> },
     /// A member gives its will.
     Will(Will, Connection<S>),
     /// A peer opened a stream, and cannot use it.
@@ -168,7 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
 
             let accepted = match timeout(dial, accept).await {
                 Ok(Ok((first, connection))) if is_request(first) => {
-                    StreamInput::Requested(connection)
+                    StreamInput::Requested { from, connection }
                 }
                 Ok(Ok((_, connection))) => StreamInput::Accepted { from, connection },
                 Ok(Err(error)) => StreamInput::Rejected { from, error },
@@ -247,12 +247,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
     }
 
     /// Answers the requests of a member.
-    pub(crate) fn answer(&mut self, connection: Connection<S>, answers: Arc<Answers>) {
+    pub(crate) fn answer(
+        &mut self,
+        from: SocketAddr,
+        connection: Connection<S>,
+        answers: Arc<Answers>,
+    ) {
         let total = self.limits.total;
         let to_driver = self.to_driver.clone();
         reap(&mut self.answered);
         self.answered.spawn(boxed(async move {
-            if let Some((will, connection)) = answers.answer_all(connection, total).await {
+            if let Some((will, connection)) = answers.answer_all(connection, from, total).await {
                 // Fails only if the driver has ended.
                 let _ = to_driver.send(StreamInput::Will(will, connection));
             }

@@ -133,6 +133,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Connection { stream, channel, opened: Vec::new(), own_keys }
     }
 
+    /// Whether the other end has proven that it has a key of this node.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.channel.is_some()
+    }
+
     pub(crate) fn meter(&self) -> &Meter {
         &self.stream.meter
     }

@@ -11,6 +11,7 @@ use headcount_wire::ViewMessage;
 use serde::{Deserialize, Serialize};
 
 use super::history::HistoryDocument;
+use super::orders::OrderResult;
 use super::vitals::VitalsView;
 use super::{HealthView, QuorumView, View};
 use crate::node::Node;
@@ -38,6 +39,12 @@ pub(crate) struct Details {
     pub(crate) notes: Vec<String>,
     #[serde(default)]
     pub(crate) voters: Option<VotersView>,
+    /// See [`Node::absent_peers`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) absent_peers: BTreeMap<String, String>,
+    /// Only after an order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) order_result: Option<OrderResult>,
     /// Only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) history: Option<HistoryDocument>,
@@ -51,7 +58,12 @@ pub(crate) struct BanDocument {
 }
 
 /// The encoded reply of `node` to an inspector.
-pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) -> Vec<u8> {
+pub(crate) fn reply(
+    node: &Node,
+    name: &Name,
+    history: Option<HistoryDocument>,
+    order_result: Option<OrderResult>,
+) -> Vec<u8> {
     let listing = node.listing();
     let mut view = View::listing(node, &listing, has_observations);
     view.problems = view.problems.into_iter().map(for_inspector).collect();
@@ -72,6 +84,12 @@ pub(crate) fn reply(node: &Node, name: &Name, history: Option<HistoryDocument>) 
         quorum: QuorumView::of(node),
         notes: node.notes(),
         voters: Some(node.configured_voters()),
+        absent_peers: node
+            .absent_peers()
+            .into_iter()
+            .map(|(name, why)| (name, why.to_owned()))
+            .collect(),
+        order_result,
         history,
     };
     let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));

@@ -232,3 +232,22 @@ async fn no_error_problem_or_log_line_quotes_a_misplaced_secret() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_log_of_an_embedded_node_suggests_commands_that_reach_it() {
+    for is_agent in [false, true] {
+        let lines = logged(Level::WARN, async {
+            let mut cluster = Cluster::new(0);
+            cluster.add("a", |it| if is_agent { it.agent() } else { it }).await;
+            cluster.add("b", Builder::quiet).await;
+            sleep(Duration::from_secs(10)).await;
+            cluster.cut(["a"], ["b"]);
+            sleep(Duration::from_secs(30)).await;
+            cluster
+        });
+        let lines = lines.await;
+        let text =
+            lines.iter().find(|line| line["problem"] == "alone").unwrap()["message"].to_string();
+        assert_eq!(text.contains(" --node 127.0.0.1:7946 "), !is_agent, "{text}");
+    }
+}

@@ -176,3 +176,20 @@ async fn an_agent_drains_and_hands_everything_to_one_peer_for_up_to_30_seconds()
         assert_eq!(warns_of_loss(&lines.await), !is_enough);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn agents_that_stop_together_hand_over_to_the_one_that_stays() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(3).await;
+    slow_down(&network, 2);
+    // Both agents send their copy over the same link.
+    fill(&nodes[0], 12);
+    within(secs(5), &nodes, || entries(&nodes[1]) == 12).await;
+    let stop = async |node: &Node| {
+        let leave = node.leave_keeping_maps(secs(3)).await;
+        node.shutdown().await;
+        leave.writes_delivered
+    };
+    assert_eq!(tokio::join!(stop(&nodes[0]), stop(&nodes[1])), (true, true));
+    assert_eq!(entries(&nodes[2]), 12);
+}

@@ -115,4 +115,6 @@ async fn a_sole_node_saves_for_each_waiter_without_a_pause_and_fails_if_it_canno
     std::fs::remove_file(&file).unwrap();
     std::fs::create_dir(&file).unwrap();
     assert_eq!(write(&map(&cluster, "a"), "fourth").await, (Err(DeliveryError::NotSaved), 0));
+    std::fs::remove_dir(&file).unwrap();
+    assert_eq!(write(&map(&cluster, "a"), "fifth").await, (Ok(()), 0));
 }

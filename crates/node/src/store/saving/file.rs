@@ -55,6 +55,8 @@ pub(super) struct MapFile {
     end: Option<u64>,
     /// Whether damaged bytes follow that page. The next append removes them.
     pub(super) is_damaged: bool,
+    /// Whether its timestamps are too far ahead of the node's clock to merge it yet.
+    pub(super) awaits_clock: bool,
 }
 
 impl MapFile {
@@ -81,7 +83,13 @@ impl MapFile {
         Ok(match header.filter(|header| header.maps_version == VERSION && line.ends_with(b"\n")) {
             None => Opened::Unusable("is damaged, or has the format of a newer release"),
             Some(header) if header.cluster != cluster => Opened::Unusable("is of another cluster"),
-            Some(header) => Opened::File(MapFile { file, header, end: None, is_damaged: false }),
+            Some(header) => Opened::File(MapFile {
+                file,
+                header,
+                end: None,
+                is_damaged: false,
+                awaits_clock: false,
+            }),
         })
     }
 
@@ -102,7 +110,7 @@ impl MapFile {
         let end = Some(draft.file.stream_position()?);
         let file = draft.commit()?;
         let _ = files::sync_folder_of(path);
-        Ok(Some(MapFile { file, header, end, is_damaged: false }))
+        Ok(Some(MapFile { file, header, end, is_damaged: false, awaits_clock: false }))
     }
 
     /// The size up to the last whole page, once the file has been read.

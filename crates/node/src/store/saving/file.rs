@@ -53,8 +53,8 @@ pub(super) struct MapFile {
     pub(super) header: Header,
     /// The end of the last whole page. `None` until the file has been read.
     end: Option<u64>,
-    /// Whether damaged bytes follow that page. The next append removes them.
-    pub(super) is_damaged: bool,
+    /// Why the file has more than the node restores, which the next write would destroy.
+    pub(super) must_be_kept: Option<&'static str>,
     /// Whether its timestamps are too far ahead of the node's clock to merge it yet.
     pub(super) awaits_clock: bool,
 }
@@ -87,7 +87,7 @@ impl MapFile {
                 file,
                 header,
                 end: None,
-                is_damaged: false,
+                must_be_kept: None,
                 awaits_clock: false,
             }),
         })
@@ -110,7 +110,7 @@ impl MapFile {
         let end = Some(draft.file.stream_position()?);
         let file = draft.commit()?;
         let _ = files::sync_folder_of(path);
-        Ok(Some(MapFile { file, header, end, is_damaged: false, awaits_clock: false }))
+        Ok(Some(MapFile { file, header, end, must_be_kept: None, awaits_clock: false }))
     }
 
     /// The size up to the last whole page, once the file has been read.
@@ -134,7 +134,7 @@ impl MapFile {
         self.file.rewind()?;
         let mut reader = BufReader::new(&self.file);
         let mut end = reader.skip_until(b'\n')? as u64;
-        self.is_damaged = loop {
+        let is_damaged = loop {
             match read_page(&mut reader) {
                 Ok(Some((page, bytes))) => {
                     end += bytes;
@@ -145,6 +145,7 @@ impl MapFile {
                 Err(error) => return Err(error),
             }
         };
+        self.must_be_kept = is_damaged.then_some("is damaged after its last good page");
         self.end = Some(end);
         Ok(())
     }
@@ -154,12 +155,12 @@ impl MapFile {
         if self.end.is_none() { self.read(drop) } else { Ok(()) }
     }
 
-    /// Copies a damaged file to `PATH.unused-N`, and returns that name. A rename would leave the
+    /// Copies the file to `PATH.unused-N`, and returns that name. A rename would leave the
     /// whole pages without a file until the next save.
-    pub(super) fn keep_damaged(&mut self, path: &Path) -> io::Result<PathBuf> {
+    pub(super) fn keep_copy(&mut self, path: &Path) -> io::Result<PathBuf> {
         let copy =
             |unused: &Path| fs::copy(path, unused).and_then(|_| File::open(unused)?.sync_all());
-        files::keep_as_unused(path, copy).inspect(|_| self.is_damaged = false)
+        files::keep_as_unused(path, copy).inspect(|_| self.must_be_kept = None)
     }
 
     /// Lets `write` add pages after the last whole one, and returns its result.
@@ -233,7 +234,7 @@ mod tests {
         let mut pages = Vec::new();
         file.read(|page| pages.push(page)).unwrap();
         assert_eq!(pages, [page("a"), page("b")][..pages.len()]);
-        Some((pages.len(), file.is_damaged))
+        Some((pages.len(), file.must_be_kept.is_some()))
     }
 
     #[test]

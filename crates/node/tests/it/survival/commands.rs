@@ -197,3 +197,40 @@ fn confirmed_changes_hold_in_random_histories() {
     eprintln!("{confirmed} changes were confirmed");
     assert!(confirmed >= 2 * seeds.count(), "too few changes were checked");
 }
+
+#[tokio::test(start_paused = true)]
+async fn commands_in_quick_succession_on_different_hosts_are_confirmed_at_once() {
+    let cluster = Cluster::start(9).await;
+    sleep(SETTLE).await;
+    for (number, node) in (0..45).zip(Vec::from_iter(cluster.nodes()).into_iter().cycle()) {
+        let (name, began) = (format!("x{number}"), Instant::now());
+        let evicted = node.evict_with_warning(&name, DAY, String::new()).await.unwrap();
+        assert!(evicted.warning.is_none() && began.elapsed() < SECOND / 4, "{name}");
+        assert!(cluster.nodes().filter(|node| bans(node).contains(&name)).count() > 1, "{name}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn simultaneous_commands_are_in_both_state_files_when_they_return() {
+    for (seed, lost) in (0..8).zip(["a", "b"].into_iter().cycle()) {
+        let folder = tempfile::tempdir().unwrap();
+        let mut cluster = prepared(seed, folder.path(), &HOSTS[..3]).await;
+        cluster.kill("c").await;
+        sleep(SETTLE).await;
+        cluster.delay(SECOND / 50, ["a", "b"], ["a", "b"]);
+        let forget = async |host, name: &str| {
+            cluster.node(host).forget_with_outcomes(vec![name.to_owned()]).await.unwrap().warning
+        };
+        assert_eq!(tokio::join!(forget("a", "c"), forget("b", "dead")), (None, None));
+
+        for host in ["a", "b"] {
+            crash(&mut cluster, folder.path(), host).await;
+        }
+        fs::remove_file(folder.path().join(lost)).unwrap();
+        for host in ["a", "b"] {
+            start(&mut cluster, folder.path(), host).await;
+        }
+        sleep(SETTLE).await;
+        assert_eq!(missing(cluster.node("a")), [].into(), "{seed}");
+    }
+}

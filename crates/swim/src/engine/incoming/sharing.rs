@@ -2,11 +2,12 @@
 //! the host has it.
 //!
 //! # Rules
-//! - While no host is known to have the change, a ping without a target has this node's epoch. Its
-//!   recipient fetches the facts if that epoch is larger than its own.
+//! - While no host is known to have the change, a ping without a target has this node's epoch and
+//!   its hash of the facts. The recipient fetches the facts if it lacks either.
+//!   - Why: This node may not know the latest epoch, so its own need not be the largest.
 //! - A host has the change if its hash of the facts is equal, or if it has fetched all differences
-//!   since and then shows the epoch.
-//!   - Why: A simultaneous command raises the epoch too, and the answer to a fetch may be lost.
+//!   since and then shows the epoch of the change.
+//!   - Why: The answer to a fetch may be lost, and a larger epoch may be that of another command.
 
 use headcount_state::{MemberId, Time};
 use headcount_wire::{Body, Heartbeat};
@@ -14,7 +15,8 @@ use rand::RngExt;
 use rand::seq::IteratorRandom;
 
 use crate::engine::Engine;
-use crate::facts::fetch::nonce_for_hash;
+use crate::facts::fetch::{Unshared, nonce_for_hash};
+use crate::facts::source::is_incompatible;
 use crate::shared::hosts::other_hosts;
 use crate::shared::outbox::Outgoing;
 
@@ -26,7 +28,7 @@ impl Engine {
     /// is known to have it, pings a few, so that they fetch it.
     pub fn share_change(&mut self, now: Time) -> bool {
         self.wake(now);
-        let Some(fetchers) = &self.facts.fetches.unshared else { return true };
+        let Some(Unshared { fetchers, .. }) = &self.facts.fetches.unshared else { return true };
         let others = other_hosts(&self.shared.table).filter(|host| !fetchers.contains(host));
         let others = others.sample(&mut self.shared.rng, HOSTS_TOLD);
         // One of the others too, in case the acks of the fetchers are lost.
@@ -41,15 +43,21 @@ impl Engine {
         false
     }
 
+    /// Changes whenever this node may have received an operator's change, so that the driver saves
+    /// it at once.
+    pub fn changes_to_save(&self) -> (u32, u32) {
+        (self.epoch(), self.facts.fetches.arrivals)
+    }
+
     /// An operator has changed the facts through this node.
     pub(in crate::engine) fn begin_sharing(&mut self) {
-        self.facts.fetches.unshared = Some(Vec::new());
+        self.facts.fetches.unshared = Some(Unshared { epoch: self.epoch(), fetchers: Vec::new() });
     }
 
     /// A peer has been sent all facts that it lacks, in one answer.
     pub(in crate::engine) fn note_fetcher(&mut self, peer: MemberId) {
         if self.is_on_other_host(peer)
-            && let Some(fetchers) = &mut self.facts.fetches.unshared
+            && let Some(Unshared { fetchers, .. }) = &mut self.facts.fetches.unshared
         {
             fetchers.retain(|fetcher| *fetcher != peer);
             fetchers.insert(0, peer);
@@ -73,15 +81,31 @@ impl Engine {
         hash: u32,
     ) {
         let peer = heartbeat.sender.id;
-        if heartbeat.epoch > self.epoch() && matches!(body, Body::Ping { target: None, .. }) {
-            self.compare_facts(now, heartbeat, 0);
+        let is_equal = hash == self.facts.hash();
+        let mut fetches = false;
+        if matches!(body, Body::Ping { target: None, .. }) && heartbeat.epoch > 0 {
+            // Gossip may have brought the change already.
+            self.facts.fetches.count_arrival();
+            fetches = !is_equal || heartbeat.epoch > self.epoch();
         }
-        if let Some(fetchers) = &self.facts.fetches.unshared
-            && heartbeat.epoch >= self.epoch()
-            && (fetchers.contains(&peer) || hash != 0 && hash == self.facts.hash())
+
+        if let Some(Unshared { epoch, fetchers }) = &self.facts.fetches.unshared
+            && hash != 0
             && self.is_on_other_host(peer)
         {
-            self.facts.fetches.unshared = None;
+            let has_fetched = fetchers.contains(&peer);
+            // If the peer has other news, only equal hashes can show that it has this change.
+            fetches |= has_fetched && !is_equal && heartbeat.epoch > *epoch;
+            if is_equal || has_fetched && heartbeat.epoch == *epoch {
+                self.facts.fetches.unshared = None;
+            }
+        }
+
+        if fetches
+            && !is_incompatible(&self.shared.table, peer)
+            && let Some(address) = self.shared.table.peer_address(peer)
+        {
+            self.facts.fetches.begin(&mut self.shared.at(now), peer, address);
         }
     }
 }

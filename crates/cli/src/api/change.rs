@@ -104,19 +104,16 @@ pub(crate) struct Unban {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Forget {
-    /// Names of the members.
+    /// Names of the members. The answer omits live and unknown members.
     pub(crate) names: Vec<String>,
 }
 
-/// What has become of the members to forget.
+/// What `forget` would make of a name.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Forgotten {
-    /// The names that are forgotten. Live and unknown members are omitted.
-    pub(crate) names: Vec<String>,
-    /// On request: `forgotten`, `live` or `unknown` for each name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
-    pub(crate) outcomes: Option<BTreeMap<String, headcount::ForgetOutcome>>,
+pub(crate) struct ForgetPreview {
+    /// `forgotten`, `live` or `unknown`.
+    #[schema(value_type = String)]
+    pub(crate) outcome: headcount::ForgetOutcome,
 }
 
 /// A ban.

@@ -4,13 +4,18 @@ use std::time::Duration;
 
 use headcount::ForgetOutcome;
 use headcount::inspector::{Done, Order};
-use headcount::view::View;
+use headcount::view::{ReportView, View};
 use hyper::Method;
+use hyper::body::Bytes;
 
 use crate::api::absent::AbsentPeers;
-use crate::api::change::{Evict, Forget, Forgotten, Unban};
+use crate::api::change::{Evict, Forget, ForgetPreview, Unban};
+use crate::api::error::Code;
+use crate::api::health::AgentHealth;
 use crate::api::vitals::ViewWithVitals;
+use crate::assessment::State;
 use crate::client::source::Source;
+use crate::client::{Agent, DEADLINE, escape};
 use crate::failure::Failure;
 
 impl Source {
@@ -62,26 +67,55 @@ impl Source {
         }
     }
 
-    /// Returns the outcome for each name.
-    pub(crate) async fn forget(&self, names: &[String]) -> Result<Vec<ForgetOutcome>, Failure> {
+    /// What [`Source::forget`] would make of a name.
+    pub(crate) async fn forget_outcome(&self, name: &str) -> Result<ForgetOutcome, Failure> {
         let agent = match self {
             Source::Agent(agent) => agent,
             Source::Node(node) => {
-                return match node.order(&Order::Forget(names.to_vec())).await? {
-                    Done::Forgotten(outcomes) => Ok(outcomes),
-                    _ => Err(Failure::NoAnswer("the node has answered another command".to_owned())),
-                };
+                let done = node.order(&Order::TryForget(name.to_owned())).await?;
+                return Ok(outcomes(done).pop().unwrap_or(ForgetOutcome::Unknown));
             }
         };
-        let request = Forget { names: names.to_vec() };
-        let answer: Forgotten =
-            agent.change(Method::POST, "/v1/forget?outcomes=true", &request).await?;
-        let outcome = |name: &String| match answer.outcomes.as_ref().and_then(|all| all.get(name)) {
-            Some(outcome) => *outcome,
-            // An agent of 0.1.12 only omits the live members.
-            None if answer.names.contains(name) => ForgetOutcome::Forgotten,
-            None => ForgetOutcome::Live,
-        };
-        Ok(names.iter().map(outcome).collect())
+        let path = format!("/v1/forget/{}", escape(name));
+        match agent.request::<ForgetPreview>(Method::GET, &path, Bytes::new(), DEADLINE).await {
+            Err(error) if error.code == Some(Code::UnknownPath) => guess_outcome(agent, name).await,
+            answer => Ok(answer?.outcome),
+        }
     }
+
+    /// Returns how many of the names are forgotten.
+    pub(crate) async fn forget(&self, names: &[String]) -> Result<usize, Failure> {
+        let names = names.to_vec();
+        match self {
+            Source::Agent(agent) => {
+                let answer: Forget =
+                    agent.change(Method::POST, "/v1/forget", &Forget { names }).await?;
+                Ok(answer.names.len())
+            }
+            Source::Node(node) => {
+                let outcomes = outcomes(node.order(&Order::Forget(names)).await?).into_iter();
+                Ok(outcomes.filter(|outcome| *outcome == ForgetOutcome::Forgotten).count())
+            }
+        }
+    }
+}
+
+fn outcomes(done: Done) -> Vec<ForgetOutcome> {
+    if let Done::Forgotten(outcomes) = done { outcomes } else { Vec::new() }
+}
+
+/// For an agent of 0.1.12, which tells no outcome.
+async fn guess_outcome(agent: &Agent, name: &str) -> Result<ForgetOutcome, Failure> {
+    let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
+    let member = view.members.iter().find(|member| member.name == name);
+    if member.is_some_and(|member| State::of(member).is_live()) {
+        return Ok(ForgetOutcome::Live);
+    }
+    let report: ReportView = agent.get("/v1/report").await?;
+    let health: AgentHealth = agent.get("/v1/health").await?;
+    let is_known = member.is_some()
+        || absent_peers.0.contains_key(name)
+        || report.members.iter().any(|member| member.name == name)
+        || health.remembered_peers.iter().any(|peer| peer == name);
+    Ok(if is_known { ForgetOutcome::Forgotten } else { ForgetOutcome::Unknown })
 }

@@ -25,6 +25,8 @@ pub enum Order {
     Unban(String),
     /// See [`Node::forget`].
     Forget(Vec<String>),
+    /// Changes nothing, and tells what `Forget` would make of this name.
+    TryForget(String),
 }
 
 /// What an [`Order`] has done.
@@ -64,6 +66,7 @@ async fn change(node: &Node, order: Order) -> Result<Changed<Done>, NodeError> {
             let Changed { result, warning } = node.unban_with_warning(&name).await?;
             (Done::Unbanned(result), warning)
         }
+        Order::TryForget(name) => (Done::Forgotten(vec![node.forget_outcome(&name)]), None),
         Order::Forget(names) => {
             let Changed { result, warning } = node.forget_with_outcomes(names).await?;
             (Done::Forgotten(result.into_iter().map(|(_, outcome)| outcome).collect()), warning)

@@ -129,20 +129,25 @@ async fn with_an_expected_size_a_replaced_host_stops_every_job() {
     assert_eq!(service.check(1, "forget").await, "ab2c");
 }
 
+/// It depends on when the first new process has last pinged the last old one.
 #[tokio::test(start_paused = true)]
-async fn a_deploy_of_voters_that_waits_only_for_readiness_stops_every_job() {
-    let mut service = Service::start(1, &THREE, Mode::Voters).await;
-    let since = Instant::now();
-    for name in THREE {
-        service.jobs[name].stop(Duration::ZERO).await;
-        service.stop_and_leave(name).await;
-        sleep(SECOND).await;
-        service.add(name).await.ready().await.unwrap();
-        sleep(SECOND).await;
+async fn a_deploy_of_voters_that_waits_only_for_readiness_can_stop_every_job() {
+    let mut outages = 0;
+    for seed in 0..10 {
+        let mut service = Service::start(seed, &THREE, Mode::Voters).await;
+        let since = Instant::now();
+        for name in THREE {
+            service.jobs[name].stop(Duration::ZERO).await;
+            service.stop_and_leave(name).await;
+            sleep(SECOND).await;
+            service.add(name).await.ready().await.unwrap();
+            sleep(SECOND).await;
+        }
+        service.check(1, "the deploy").await;
+        let has_stopped = !service.journal.longest_time_without_jobs(since).is_zero();
+        outages += usize::from(has_stopped && service.journal.restarts_in_place(since) > 0);
     }
-    service.check(1, "the deploy").await;
-    assert!(!service.journal.longest_time_without_jobs(since).is_zero());
-    assert!(service.journal.restarts_in_place(since) > 0);
+    assert!(outages > 0);
 }
 
 #[tokio::test(start_paused = true)]

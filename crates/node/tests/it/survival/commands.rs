@@ -234,3 +234,17 @@ async fn simultaneous_commands_are_in_both_state_files_when_they_return() {
         assert_eq!(missing(cluster.node("a")), [].into(), "{seed}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn forget_of_an_unknown_name_raises_the_epoch_by_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = prepared(0, folder.path(), &HOSTS[..2]).await;
+    let forget = async || {
+        cluster.node("a").forget(&["unknown"]).await.unwrap();
+        sleep(SECOND / 100).await;
+        let state: serde_json::Value =
+            serde_json::from_slice(&fs::read(folder.path().join("a")).unwrap()).unwrap();
+        state["facts"]["epoch"].as_u64().unwrap()
+    };
+    assert_eq!(forget().await + 1, forget().await);
+}

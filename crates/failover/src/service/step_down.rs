@@ -1,6 +1,5 @@
 //! The end of a leadership, from the decision until the lease is released or expires.
 
-use headcount_lead::Token;
 use headcount_state::Time;
 
 use super::{FENCE_DIVISOR, Fencing, Role, Service};
@@ -8,13 +7,15 @@ use crate::action::{Action, Reason};
 use crate::retry::Retry;
 
 impl Service {
-    /// Ends the leadership and stops renewing, so that the lease expires even if the demotion
-    /// fails.
+    /// Ends the leadership. The lease is not renewed, so that it expires even if the demotion
+    /// fails. The exception is a planned demotion without `--fence`, which nothing else would keep
+    /// from overlapping with the next promotion.
     pub(super) fn step_down(&mut self, now: Time, reason: Reason, why: &str) {
         let Role::Leader { token, .. } = self.role else { return };
         self.actions.push_back(Action::Say(format!("leads no more: {why}")));
         let free_at = self.lease.campaign.free_at().unwrap_or(now);
-        self.role = Role::Demoting { token, free_at };
+        let renews = !self.rules.fences && matches!(reason, Reason::Resign | Reason::Stop);
+        self.role = Role::Demoting { token, free_at, renews };
         self.demotion.reason = reason;
         // With replication, a service that has only lost its lease competes again at once: it may
         // have the most data.
@@ -27,7 +28,16 @@ impl Service {
         }
     }
 
-    pub(super) fn continue_demotion(&mut self, now: Time, token: Token, free_at: Time) {
+    pub(super) fn continue_demotion(&mut self, now: Time) {
+        let Role::Demoting { token, free_at, renews } = &mut self.role else { return };
+        if *renews {
+            *free_at = self.lease.campaign.free_at().unwrap_or(now);
+            // Only the first attempt holds the lease: the demotion of a service that is down may
+            // fail forever. The last renewal is awaited, so that it cannot arrive after the release.
+            *renews = !self.demotion.was_tried || self.lease.is_claim_in_flight;
+        }
+        let (token, free_at, renews) = (*token, *free_at, *renews);
+
         self.lease.ended_token = Some(token);
         let fence_at = free_at - self.rules.lease / FENCE_DIVISOR;
         if self.rules.fences
@@ -41,7 +51,8 @@ impl Service {
         }
 
         // The voters must know of a handover before the seat is vacant.
-        let may_release = !self.hands_over || self.reports.has_reported_handover();
+        let is_reported = !self.hands_over || self.reports.has_reported_handover();
+        let may_release = is_reported && !renews;
         if self.demotion.is_done && (may_release || self.is_due(now, free_at)) {
             self.lease.release_deadline = Some(free_at.max(now));
             self.actions.push_back(Action::Release(token));

@@ -71,7 +71,7 @@ pub struct Ledger {
     round: u64,
     /// The highest timeline that a leader has reported or was told to start.
     timeline: u64,
-    /// The leader's last recorded position, for [`Rule::max_lag`].
+    /// The leader's last recorded position, for [`Rule::lag_limit`].
     mark: Position,
     /// Only the first leader has ever reported a position. An election then needs no quorum of
     /// hosts, because the other hosts cannot copy the data until that host leads.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headcount_failover::{Action, Hook, Record, Rules, Service};
+use headcount_lead::ledger::Rule;
 use headcount_lead::{Answer, Token};
 use headcount_state::Time;
 
@@ -82,6 +83,10 @@ impl Host {
         }
     }
 
+    fn has_demoted(&self) -> bool {
+        self.actions.iter().any(|action| matches!(action, Action::Run(Hook::Demote(..))))
+    }
+
     /// Stops the program, and returns when the lease ends.
     fn stop(&mut self, demotion: Outcome) -> Duration {
         self.run(STEP, |_| SUCCEEDS);
@@ -113,4 +118,15 @@ fn a_planned_demotion_that_fails_or_hangs_does_not_block_the_failover() {
 fn the_release_follows_the_answer_to_the_last_renewal() {
     let mut host = Host { renewal_time: ms(200), ..with_slow_hooks(false) };
     assert_eq!(host.stop(SUCCEEDS), ms(205));
+}
+
+#[test]
+fn a_leader_steps_down_after_two_positions_in_a_row_without_primary() {
+    let replication = Some(Rule::new(vec!["a".to_owned()], 0, None));
+    let mut host = Host::leading(Rules { replication, ..rules(false) });
+    let demoted = ["1 1", "1 1 primary", "1 1", "1 1 primary", "1 1", "1 1"].map(|output| {
+        host.run(LEASE, |_| (STEP, Some(output)));
+        host.has_demoted()
+    });
+    assert_eq!(demoted, [false, false, false, false, false, true]);
 }

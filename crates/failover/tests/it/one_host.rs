@@ -130,3 +130,18 @@ fn a_leader_steps_down_after_two_positions_in_a_row_without_primary() {
     });
     assert_eq!(demoted, [false, false, false, false, false, true]);
 }
+
+#[test]
+fn a_waiting_candidate_announces_each_new_fitness_and_withdraws_without_one() {
+    let mut host = Host::new(Service::new(Time::ZERO, rules(false), 1, None, false));
+    for output in ["1", "1", "2", "3", "none", "4"] {
+        host.run(LEASE / 3, |_| (STEP, Some(output)));
+    }
+    let told = host.actions.iter().filter_map(|action| match action {
+        Action::Claim(_, fitness, _) => Some(format!("claim {fitness}")),
+        Action::Announce(fitness) => Some(fitness.to_string()),
+        Action::Withdraw => Some("withdraw".to_owned()),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(told), ["claim 1", "2", "3", "withdraw", "claim 4"]);
+}

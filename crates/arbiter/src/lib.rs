@@ -32,6 +32,7 @@ mod network;
 mod problem;
 mod progress;
 mod published;
+mod restart;
 mod running;
 mod shared;
 mod snapshots;

@@ -269,4 +269,25 @@ mod tests {
         let answer = voter.order("g", &Order::Look).await;
         assert!(matches!(answer, Err(ArbiterError::Unreachable(_))), "{answer:?}");
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_panic_the_raft_leader_stays_stopped_and_says_so() {
+        let (voters, folder) = (Voters::new(["a"]).unwrap(), tempfile::tempdir().unwrap());
+        let voter = Voter::start("a", voters, folder.path(), Alone).await.unwrap();
+        voter.order("g", &Order::Look).await.unwrap();
+        voter.0.running().raft.external_request(|_| panic!("a fault in openraft"));
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        assert!(matches!(voter.problem(), Some(VoterProblem::Crashed(_))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_own_file_is_opened_again() {
+        let (voters, folder) = (Voters::new(["a"]).unwrap(), tempfile::tempdir().unwrap());
+        let voter = Voter::start("a", voters, folder.path(), Alone).await.unwrap();
+        let reopen = |id| crate::start::reopen(&voter.0.disk, id).is_ok();
+        assert!(!reopen(voter.0.id ^ 1) && reopen(voter.0.id));
+        let files = || Vec::from_iter(folder.path().read_dir().unwrap().flatten());
+        files().iter().for_each(|file| std::fs::remove_file(file.path()).unwrap());
+        assert!(!reopen(voter.0.id) && files().is_empty());
+    }
 }

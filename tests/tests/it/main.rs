@@ -79,6 +79,8 @@ mod tonic;
 #[cfg(feature = "system-tests")]
 mod upgrade;
 #[cfg(feature = "system-tests")]
+mod voter_disk;
+#[cfg(feature = "system-tests")]
 mod watch;
 #[cfg(feature = "system-tests")]
 mod wills;

@@ -96,7 +96,8 @@ impl Socket {
     async fn bind(path: &Path) -> io::Result<Socket> {
         if let Some(directory) = path.parent() {
             // Fails if the directory exists. After any other error, the bind fails too.
-            let _ = DirBuilder::new().mode(0o700).create(directory);
+            // Other users may search it, so that their commands notice when the socket is gone.
+            let _ = DirBuilder::new().mode(0o755).create(directory);
         }
         let kind = UnixStream::connect(path).await.err().map(|error| error.kind());
         if kind == Some(ErrorKind::PermissionDenied) {

@@ -47,7 +47,7 @@ fn a_socket_serves_everything_to_its_user_alone() {
     let mut agent = start("a", &path);
     assert_eq!((agent.http.as_str(), agent.socket.as_ref()), ("off", Some(&path)));
     assert_eq!(mode(Path::new(&path)), 0o600);
-    assert_eq!(mode(Path::new(&path).parent().expect("a directory")), 0o700);
+    assert_eq!(mode(Path::new(&path).parent().expect("a directory")) & 0o722, 0o700);
 
     assert_eq!(node(&path), "a");
     let any_host = "Host: proxy.example\r\n";

@@ -189,7 +189,7 @@ groups:
 
       # These do not heal by themselves.
       - alert: HeadcountMisconfigured
-        expr: headcount_problems{kind=~"cannot_encrypt|clock|configuration|displaced|history_file|key_file|local_address|maps_full|mtu|name_conflict|no_datagrams|not_reached|old_release|parameters_differ|quoted_name|revoked_key|seed_foreign|seed_source|seed_without_common_key|shared_address|state_file|table_full|unknown_variables|unknown_voter|voters|will_used"} > 0
+        expr: headcount_problems{kind=~"cannot_encrypt|clock|configuration|displaced|history_file|key_file|local_address|maps_full|mtu|name_conflict|no_datagrams|not_admitted|not_reached|old_release|parameters_differ|quoted_name|revoked_key|seed_foreign|seed_source|seed_without_common_key|shared_address|state_file|table_full|unknown_variables|unknown_voter|voters|will_used"} > 0
         for: 15m
         labels: {severity: warning}
         annotations:

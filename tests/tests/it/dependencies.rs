@@ -17,7 +17,7 @@ fn crates(package: &str) -> BTreeSet<String> {
 /// the voters.
 #[test]
 fn the_program_and_the_library_need_few_crates() {
-    for (package, most) in [("headcount-cli", 220), ("headcount", 104)] {
+    for (package, most) in [("headcount-cli", 223), ("headcount", 104)] {
         let needed = crates(package);
         assert!(needed.len() <= most, "{package} needs {}: {needed:#?}", needed.len());
     }

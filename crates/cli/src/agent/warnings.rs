@@ -21,7 +21,7 @@ pub(crate) fn publish(node: &Node, group: &str, findings: &Findings, lease: Dura
     let key = format!("{FINDINGS_PREFIX}{group}");
     // A full store is ignored, because the findings are only for display.
     if *findings != Findings::default() {
-        // Any client may send findings with a ticket, and every user of every host can read the store.
+        // Any client may send findings with a ticket, and every member can read the store.
         let findings = Findings {
             warnings: findings.warnings.iter().map(|warning| redact_tickets(warning)).collect(),
             failure: findings.failure.as_deref().map(redact_tickets),

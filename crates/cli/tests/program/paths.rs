@@ -13,7 +13,7 @@ use crate::lead::Voter;
 const USER: u32 = 65534;
 const AGENT: &str = "agent --bind 127.0.0.1:0 --http 127.0.0.1:0 --socket off";
 
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     let is_root = rustix::process::geteuid().is_root();
     if !is_root {
         skip("root");

@@ -97,4 +97,5 @@ kinds! {
     ParametersDiffer => "parameters_differ",
     Alone => "alone",
     OldRelease => "old_release",
+    NotAdmitted => "not_admitted",
 }

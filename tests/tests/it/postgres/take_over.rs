@@ -91,6 +91,7 @@ fn the_servers_run_on_without_headcount(group: &Group) {
     group.operator(&guide("leave"));
     for host in 0..3 {
         group.run(host, "systemctl stop headcount; grep ^auto $ETC/start.conf");
+        group.run(host, "! grep -r HTTP_USER /etc/systemd/system/headcount.service.d");
     }
     assert_eq!(group.write("given back"), primary);
     until("all replicate", || (0..3).all(|host| group.has(host, "given back")));

@@ -96,7 +96,7 @@ async fn only_via_socket(request: Request, next: Next) -> Response {
 /// The refusal of a request over TCP. `what` is a plural noun.
 pub(super) fn socket_only(what: &str) -> Refusal {
     let message =
-        format!("{what} need the Unix socket, because every user of this host can reach this port");
+        format!("{what} need the Unix socket, which only root and the agent's user can open");
     Refusal::explained(StatusCode::FORBIDDEN, Code::SocketOnly, message, SOCKET_REMEDY)
 }
 

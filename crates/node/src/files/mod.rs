@@ -66,6 +66,24 @@ pub fn open_resolved(target: &Path, options: &mut OpenOptions) -> io::Result<Fil
     options.open(target)
 }
 
+/// As [`open_resolved`], but a new file is readable only by its owner.
+///
+/// # Errors
+/// As for [`open_resolved`].
+pub fn open_private(target: &Path, options: &mut OpenOptions) -> io::Result<File> {
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(options, Draft::PRIVATE);
+    open_resolved(target, options)
+}
+
+/// Removes the access of other users, if this process may change the file's mode.
+pub fn make_private(file: &File) {
+    #[cfg(unix)]
+    let _ = file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(Draft::PRIVATE));
+    #[cfg(not(unix))]
+    let _ = file;
+}
+
 /// A path that later changes of linked folders or of the working directory do not affect. There is
 /// none below a folder that this user may not search.
 pub(crate) fn with_canonical_folder(path: &Path) -> Option<PathBuf> {

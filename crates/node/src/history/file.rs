@@ -99,7 +99,7 @@ impl HistoryFile {
         let (target, owner) = files::resolve_with_owner(path)
             .map_err(|error| problem(format!("cannot be opened: {error}")))?;
 
-        let file = match files::open_resolved(
+        let file = match files::open_private(
             &target,
             OpenOptions::new().read(true).append(true).create(true),
         ) {
@@ -124,6 +124,8 @@ impl HistoryFile {
             return Err(problem(foreign));
         }
 
+        // The rewrite may have to wait for room on the disk.
+        file.iter().for_each(files::make_private);
         let mut opened = HistoryFile {
             path: files::with_canonical_folder(&target).unwrap_or(target),
             owner,
@@ -186,9 +188,6 @@ impl HistoryFile {
             out.write_all(Line::Member(member).text().as_bytes())?;
         }
         out.into_inner()?;
-        if let Some(Ok(metadata)) = self.file.as_ref().map(File::metadata) {
-            fresh.file.set_permissions(metadata.permissions())?;
-        }
         fresh.set_owner(self.owner);
         // Missing support for locks was logged when the file was opened.
         let _ = fresh.file.try_lock();
@@ -237,7 +236,6 @@ fn open_to_read(target: &Path) -> io::Result<File> {
 fn copy_without_links(from: &Path, to: &Path) -> io::Result<()> {
     let (mut original, mut copy) = (open_to_read(from)?, Draft::new(to, Draft::PRIVATE)?);
     io::copy(&mut original, &mut copy.file)?;
-    copy.file.set_permissions(original.metadata()?.permissions())?;
     copy.commit().map(drop)
 }
 

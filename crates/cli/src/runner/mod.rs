@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::api::{KEYS_VARIABLE, TICKET_VARIABLE};
 use crate::child::{Child, without_tickets};
 use crate::failure::Failure;
 use crate::{input, log_queue, output};
@@ -127,6 +128,8 @@ impl Command {
         on_stdout: impl FnMut(&[u8]) + Clone + Send + 'static,
     ) -> Result<Running, String> {
         let start = |command: &mut tokio::process::Command| {
+            // The command may run as another user, or print its environment into an answer.
+            command.env_remove(TICKET_VARIABLE).env_remove(KEYS_VARIABLE);
             command.args(&self.arguments).envs(variables.iter().cloned()).stdin(Stdio::piped());
             Child::start(command, on_stdout.clone(), self.log)
         };

@@ -22,10 +22,10 @@ pub struct Key([u8; Key::BYTES]);
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// The text is not base64.
-    #[error("is not a key in base64; `headcount keygen` prints one")]
+    #[error("is not a key in base64; {form}", form = Key::FORM)]
     NotBase64,
     /// The decoded key is not 32 bytes long. Contains the actual length in bytes.
-    #[error("has {0} bytes instead of {expected}; copy the whole line", expected = Key::BYTES)]
+    #[error("has {0} bytes instead of {expected}; {form}", expected = Key::BYTES, form = Key::FORM)]
     Length(usize),
 }
 
@@ -39,6 +39,10 @@ impl fmt::Debug for KeyError {
 impl Key {
     /// The size of a key, in bytes.
     pub const BYTES: usize = 32;
+
+    /// What every error about the form of a key says.
+    #[doc(hidden)]
+    pub const FORM: &str = "a key is 44 characters of base64, as `headcount keygen` prints it";
 
     /// Creates a key from the given bytes. The bytes must come from a cryptographic random number
     /// generator.

@@ -4,12 +4,16 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use sha2::{Digest, Sha256};
 
+use crate::comment;
 use crate::keyring::{KeyList, KeyListError};
 
 /// Every ticket begins with this text. The number is the version of the format.
 const PREFIX: &str = "hc1_";
 
 const CHECKSUM_BYTES: usize = 4;
+
+/// A shorter word that begins like a ticket is a placeholder, such as `hc1_...`.
+const ENCODED_CHARS_MIN: usize = 40;
 
 /// A join token: one line of text with the cluster's name, seeds and encryption keys.
 ///
@@ -46,6 +50,12 @@ pub enum TicketError {
     /// The list of encryption keys in the ticket (join token) is invalid.
     #[error("has an invalid list of keys, which {0}")]
     Keys(#[from] KeyListError),
+    /// The text has a second ticket (join token) that differs from the first.
+    #[error(
+        "is followed by another ticket; keep one, and put `#` before the other. For a ticket with two keys, use \
+         `headcount ticket --from FILE --key-file KEYS`"
+    )]
+    Several,
 }
 
 /// Shows the message, because `?` in `main` prints this form.
@@ -77,13 +87,35 @@ impl FromStr for Ticket {
         let text = lines.collect::<Vec<_>>().join("\n");
         // A pasted ticket may be quoted, or follow `HEADCOUNT_TICKET=`.
         let (_, encoded) = text.split_once(PREFIX).ok_or(TicketError::NotATicket)?;
-        let first = encoded.split(|c: char| c.is_whitespace() || c == '"' || c == '\'').next();
-        decode(first.unwrap_or_default()).or_else(|error| {
-            // Mail programs wrap long lines.
-            let joined: String = encoded.split_whitespace().collect();
-            decode(joined.trim_end_matches(['"', '\''])).map_err(|_| error)
-        })
+        let ticket = decode_first(encoded)?;
+        if has_other_ticket(encoded, &ticket) { Err(TicketError::Several) } else { Ok(ticket) }
     }
+}
+
+/// Decodes the ticket at the start of `text`, which lacks the prefix.
+fn decode_first(text: &str) -> Result<Ticket, TicketError> {
+    decode(first_word(text)).or_else(|error| {
+        // Mail programs wrap long lines.
+        let joined: String = text.split_whitespace().collect();
+        decode(joined.trim_end_matches(['"', '\''])).map_err(|_| error)
+    })
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(|c: char| c.is_whitespace() || c == '"' || c == '\'').next().unwrap_or_default()
+}
+
+/// Whether `text` has a ticket other than `known` outside its comments, even a damaged one.
+fn has_other_ticket(text: &str, known: &Ticket) -> bool {
+    let text = Vec::from_iter(text.lines().map(|line| comment::split(line).0)).join("\n");
+    // The prefix can occur within the payload by chance.
+    let begins_word =
+        |at: usize| !text[..at].ends_with(|c: char| c.is_alphanumeric() || "-_".contains(c));
+    text.match_indices(PREFIX).filter(|(at, _)| begins_word(*at)).any(|(at, _)| {
+        let rest = &text[at + PREFIX.len()..];
+        decode_first(rest)
+            .map_or(first_word(rest).len() >= ENCODED_CHARS_MIN, |other| other != *known)
+    })
 }
 
 fn decode(encoded: &str) -> Result<Ticket, TicketError> {
@@ -136,6 +168,19 @@ mod tests {
             format!("TICKET=\"{text}\" headcount agent"),
         ] {
             assert_eq!(copied.parse(), Ok(ticket()), "{copied}");
+        }
+    }
+
+    #[test]
+    fn a_second_ticket_is_refused_unless_it_is_equal_or_in_a_comment() {
+        let first = ticket().to_text();
+        let other = Ticket { keys: list(&[3]), ..ticket() }.to_text();
+        let damaged = &other[..other.len() - 1];
+        for rest in [format!("\n{other}"), format!("\nTICKET='{other}'"), format!(" {damaged}")] {
+            assert_eq!(format!("{first}{rest}\n").parse::<Ticket>(), Err(TicketError::Several));
+        }
+        for rest in [format!("\n{first}"), format!(" # was {other}"), "\nlike hc1_...".to_owned()] {
+            assert_eq!(format!("{first}{rest}\n").parse(), Ok(ticket()), "{rest}");
         }
     }
 

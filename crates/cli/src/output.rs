@@ -1,13 +1,17 @@
-//! All writes to the standard output and the standard error.
+//! All writes to the standard output, the standard error and the output file of a command.
 //!
 //! A reader may close the standard output early, as `head` does. Writes then succeed and are
 //! dropped, so that a command still reaches its verdict and its exit code. A command that would
 //! print for ever calls `stop_if_closed`.
 
+use std::fs::{self, File};
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use headcount::files;
 use headcount::text::escape_controls_except;
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -37,6 +41,38 @@ pub fn raw(text: &str) -> Result<(), Failure> {
         }
         result => Ok(result?),
     }
+}
+
+/// As [`line()`], for a key or a ticket. If the shell has just created a file for it that every user
+/// may open, only its owner keeps access.
+///
+/// # Errors
+/// As for [`line()`].
+pub(crate) fn secret_line(text: &str) -> Result<(), Failure> {
+    let is_exposed = fstat(io::stdout()).is_ok_and(|file| {
+        let is_new = FileType::from_raw_mode(file.st_mode).is_file() && file.st_size == 0;
+        is_new && Mode::from_raw_mode(file.st_mode).intersects(Mode::RWXO)
+    });
+    if is_exposed {
+        // Some file systems have no modes.
+        let _ = fchmod(io::stdout(), Mode::RUSR | Mode::WUSR);
+    }
+    line(text)
+}
+
+/// Writes a file that the user has named. Root does not follow a link that another user has planted.
+///
+/// # Errors
+/// The file cannot be written, or [`files::resolve`] refuses its link.
+pub(crate) fn file(path: &Path, text: &str) -> io::Result<()> {
+    // `/dev/stdout` may lead to a pipe, which has no path. No user can plant a link in these folders.
+    let folders = ["/dev", "/dev/fd", "/proc/self/fd"].map(|folder| Some(Path::new(folder)));
+    if folders.contains(&path.parent()) {
+        return fs::write(path, text);
+    }
+    let target = files::resolve(path)?;
+    files::open_resolved(&target, File::options().write(true).create(true).truncate(true))?
+        .write_all(text.as_bytes())
 }
 
 /// Ends a stream that nobody reads.

@@ -3,7 +3,6 @@
 mod page;
 mod text;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use headcount::view::ReportView;
@@ -102,7 +101,7 @@ impl Form {
 }
 
 fn write_page(file: &Path, report: &ReportView) -> Result<(), Failure> {
-    fs::write(file, page::html(report)).map_err(|error| {
+    output::file(file, &page::html(report)).map_err(|error| {
         let problem = format!("cannot be written: {error}; name another file");
         Failure::input(format!("--html {}", file.display()), problem)
     })?;

@@ -1,7 +1,6 @@
 //! Recorded trace hashes. A refactoring must reproduce all of them.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -9,6 +8,7 @@ use headcount::text;
 use serde::Serialize;
 
 use crate::failure::Failure;
+use crate::output;
 
 /// Room for over a million runs.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -54,7 +54,7 @@ impl Comparison {
                 Ok(compare(&recorded, hashes))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                fs::write(file, write(hashes)).map_err(|e| problem("cannot be written", e))?;
+                output::file(file, &write(hashes)).map_err(|e| problem("cannot be written", e))?;
                 let recorded = hashes.len();
                 Ok(Comparison { compared: 0, recorded, differing: Vec::new() })
             }
@@ -118,6 +118,8 @@ fn parse(text: &str) -> Result<BTreeMap<Run, String>, usize> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn hashes(entries: &[(&str, u64, &str)]) -> BTreeMap<Run, String> {

@@ -1,6 +1,5 @@
 //! `headcount sim shrink`: reduces a failing scenario.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use headcount_sim::{Limits, Scenario, shrink};
@@ -111,7 +110,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
 
 /// Writes the reduced scenario to `out`.
 pub(super) fn write(out: &Path, toml: &str) -> Result<(), Failure> {
-    fs::write(out, toml).map_err(|error| {
+    output::file(out, toml).map_err(|error| {
         let problem = format!("cannot be written: {error}; name another file");
         Failure::input(format!("--out {}", out.display()), problem)
     })

@@ -56,8 +56,10 @@ fn root_refuses_a_link_of_another_user_also_behind_its_own_link() {
     let own = format!("{link}-own");
     symlink(&link, &own).unwrap();
 
-    let [state, history] = ["state", "history"].map(|flag| format!("{AGENT} --{flag}"));
-    for command in [watch(&voter.agent), lead(&voter.agent), state, history] {
+    let [state, history, arbiter] =
+        ["state", "history", "name a --voter a --arbiter"].map(|flag| format!("{AGENT} --{flag}"));
+    let report = format!("report --agent {} --html", voter.agent.http);
+    for command in [watch(&voter.agent), lead(&voter.agent), state, history, arbiter, report] {
         for path in [&link, &own] {
             assert_refused(
                 &words(&format!("{command} {path}")),
@@ -66,6 +68,25 @@ fn root_refuses_a_link_of_another_user_also_behind_its_own_link() {
             assert!(!Path::new(&target).exists(), "{command}");
         }
     }
+}
+
+#[test]
+fn root_refuses_a_link_in_place_of_the_log_of_a_voter() {
+    if !is_root() {
+        return;
+    }
+    let (root, link, target) = foreign_link(0, 0, 0o755);
+    fs::rename(link, root.path().join("arbiter.redb")).unwrap();
+    let line = format!("{AGENT} --name a --voter a --arbiter {}", root.path().display());
+    assert_refused(&words(&line), &["root does not follow"]);
+    assert!(!Path::new(&target).exists());
+}
+
+#[test]
+fn a_report_can_be_written_to_a_pipe() {
+    let agent = Agent::join("a", &[]);
+    let report = headcount(&["report", "--agent", &agent.http, "--html", "/dev/stdout"]);
+    assert!(report.stdout.contains("</html>"), "{}", report.stderr);
 }
 
 #[test]

@@ -146,7 +146,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         failures,
     };
 
-    fs::write(&args.out, page::html(&plot, &replay)).map_err(|error| {
+    output::file(&args.out, &page::html(&plot, &replay)).map_err(|error| {
         let problem = format!("cannot be written: {error}; name another file");
         Failure::input(format!("--out {}", args.out.display()), problem)
     })?;

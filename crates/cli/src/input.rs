@@ -15,11 +15,23 @@ const OBSERVE_PORT: u16 = 7948;
 
 /// Reads the text of a ticket from a file, or from the standard input if the path is `-`.
 pub(crate) fn read_ticket(path: &Path) -> Result<String, String> {
-    let text = match path.to_str() {
-        Some("-") => text::decode(std::io::stdin(), TICKET_BYTES_MAX),
-        _ => text::read(path, TICKET_BYTES_MAX),
-    };
-    text.map_err(|error| format!("{} cannot be read: {error}", path.display()))
+    match path.to_str() {
+        Some("-") => text::decode(std::io::stdin(), TICKET_BYTES_MAX)
+            .map_err(|error| format!("- cannot be read: {error}")),
+        _ => text::read(path, TICKET_BYTES_MAX).map_err(|error| unreadable_ticket(path, &error)),
+    }
+}
+
+pub(crate) fn unreadable_ticket(path: &Path, error: &std::io::Error) -> String {
+    let (path, problem) = headcount::keys::unreadable(path, error);
+    format!("{path} {problem}")
+}
+
+/// The value of a variable, unless it is empty. Bytes that are no text become U+FFFD, so that the
+/// value is refused instead of ignored.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
 }
 
 /// Parses a duration with its unit: `200ms`, `5s`, `1m 30s`.

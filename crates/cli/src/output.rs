@@ -44,18 +44,22 @@ pub fn raw(text: &str) -> Result<(), Failure> {
 }
 
 /// As [`line()`], for a key or a ticket. If the shell has just created a file for it that every user
-/// may open, only its owner keeps access.
+/// may open, other users lose their access.
 ///
 /// # Errors
 /// As for [`line()`].
 pub(crate) fn secret_line(text: &str) -> Result<(), Failure> {
-    let is_exposed = fstat(io::stdout()).is_ok_and(|file| {
-        let is_new = FileType::from_raw_mode(file.st_mode).is_file() && file.st_size == 0;
-        is_new && Mode::from_raw_mode(file.st_mode).intersects(Mode::RWXO)
-    });
-    if is_exposed {
+    if let Ok(file) = fstat(io::stdout())
+        && FileType::from_raw_mode(file.st_mode).is_file()
+        && file.st_size == 0
+        && let mode = Mode::from_raw_mode(file.st_mode)
+        && mode.intersects(Mode::RWXO)
+    {
+        // A group other than this user's own was chosen for the file, such as that of the agent.
+        let has_chosen_group = file.st_gid != rustix::process::getegid().as_raw();
+        let others = if has_chosen_group { Mode::RWXO } else { Mode::RWXG | Mode::RWXO };
         // Some file systems have no modes.
-        let _ = fchmod(io::stdout(), Mode::RUSR | Mode::WUSR);
+        let _ = fchmod(io::stdout(), mode - others);
     }
     line(text)
 }

@@ -23,7 +23,7 @@ use crate::client::connect::resolve;
 use crate::client::survey::{Asker, DOWN_DEADLINE};
 use crate::client::{CHANGE_DEADLINE, DEADLINE};
 use crate::failure::Failure;
-use crate::input;
+use crate::input::{self, variable};
 use crate::show::terminal::remark;
 
 /// How long another member may take to tell its view.
@@ -88,7 +88,6 @@ impl NodeArgs {
     /// The settings as an agent would take them: flags override variables, and files override
     /// texts. `None` if there are none.
     fn settings(&self) -> Result<Option<Builder>, Failure> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let path = |flag: &Option<PathBuf>, name: &str| {
             flag.clone().or_else(|| variable(name).map(|path| clean(&path).into()))
         };

@@ -164,7 +164,8 @@ async fn an_unusable_key_file_is_an_error_that_names_it() {
         node.expect_err("no usable key").to_string()
     };
     let missing = start().await;
-    assert!(missing.contains("keys") && missing.contains("cannot be read"), "{missing}");
+    assert!(missing.contains(folder.path().to_str().expect("text")), "{missing}");
+    assert!(missing.contains("cannot be read"), "{missing}");
     write(&file, &["# to do"]);
     let empty = start().await;
     assert!(empty.contains("has no key"), "{empty}");

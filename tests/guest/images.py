@@ -22,7 +22,7 @@ def copy_libraries(root, program):
 
 def copy_busybox(root):
     copy(root, CACHE / "busybox", "bin/busybox")
-    for name in ("sh", "cp", "mkdir", "sleep", "httpd", "touch", "rm"):
+    for name in ("sh", "cp", "mkdir", "sleep", "httpd", "touch", "rm", "id", "nc"):
         (root / "bin" / name).symlink_to("busybox")
 
 

@@ -107,6 +107,26 @@ def test_a_sidecar_serves_only_while_its_application_is_ready(peer):
     assert peer.count("failed") == 0
 
 
+def test_an_application_of_another_user_keeps_its_session_in_the_sidecar(peer):
+    kubectl(f"create deployment billing --replicas=0 --image={images.BUSYBOX}")
+    user = {"spec": {"template": {"spec": {"securityContext": {"runAsUser": 1000}}}}}
+    kubectl(f"patch deployment billing --patch '{json.dumps(user)}'")
+    shell(KUBECTL + IMAGE + ADD_SIDECAR.replace("orders", "billing"), cwd=RELEASE)
+    kubectl("scale deployment billing --replicas=1")
+    wait_for_rollout("deployment/billing")
+    pod = kubectl("get pods -l app=billing -o jsonpath={.items[0].metadata.name}")
+    application = f"exec --stdin {pod} -c busybox --"
+    assert kubectl(f"{application} id -u") == "1000"
+
+    body = '{"ttl": "5m"}'
+    request = f"PUT /v1/sessions/worker HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+    for _ in ("start", "renewal"):
+        answer = kubectl(f"{application} nc 127.0.0.1 7947", input=request.encode())
+        assert answer.split()[1].startswith("20"), answer
+        eventually(lambda: any(name.endswith("worker") for name in peer.alive()))
+    kubectl("delete deployment billing")
+
+
 def test_the_cluster_forms_again_after_scaling_to_zero(applied):
     kubectl("scale statefulset headcount --replicas=0")
     eventually(lambda: kubectl("get pods -l headcount=member -o name") == "")

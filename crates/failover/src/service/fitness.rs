@@ -16,7 +16,8 @@ pub(super) struct FitnessRuns {
     is_refreshed: bool,
     /// `--fitness` does not run before this time.
     pub(super) due_at: Time,
-    /// The last `--fitness` printed an acceptable number. True before its first run.
+    /// The last `--fitness` printed an acceptable number, or only failed while a claim waited. True
+    /// before its first run.
     pub(super) is_fit: bool,
 }
 
@@ -45,13 +46,15 @@ impl Service {
         now: Time,
         result: Result<String, String>,
     ) -> Result<(), String> {
-        (self.fitness.value, self.fitness.is_fit) = (None, false);
-        self.fitness.is_refreshed = false;
+        // A hook that asks the primary fails just when the waiting claim is needed.
+        self.fitness.is_fit &= self.lease.is_claim_in_flight;
+        (self.fitness.value, self.fitness.is_refreshed) = (None, false);
         self.fitness.due_at = now + self.rules.lease / CHECK_DIVISOR;
         let text = result?;
         let text = text.trim();
         let fitness: Fitness = text.parse().map_err(|_| format!("printed no number: {text:?}"))?;
         if let Some(least) = self.rules.min_fitness.filter(|least| fitness < *least) {
+            self.fitness.is_fit = false;
             return Err(format!(
                 "printed {fitness}, so the service does not compete: --min-fitness is {least}"
             ));

@@ -132,9 +132,11 @@ fn a_leader_steps_down_after_two_positions_in_a_row_without_primary() {
 }
 
 #[test]
-fn a_waiting_candidate_announces_each_new_fitness_and_withdraws_without_one() {
-    let mut host = Host::new(Service::new(Time::ZERO, rules(false), 1, None, false));
-    for output in ["1", "1", "2", "3", "none", "4"] {
+fn a_waiting_candidate_announces_each_new_fitness_and_withdraws_only_below_the_minimum() {
+    let mut rules = rules(false);
+    rules.min_fitness = Some("1".parse().unwrap());
+    let mut host = Host::new(Service::new(Time::ZERO, rules, 1, None, false));
+    for output in ["1", "1", "2", "none", "3", "0", "4"] {
         host.run(LEASE / 3, |_| (STEP, Some(output)));
     }
     let told = host.actions.iter().filter_map(|action| match action {

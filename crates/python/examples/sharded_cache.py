@@ -113,6 +113,7 @@ def main(zone: str, seed: str = "127.0.0.1:7946") -> None:
         serving="starting",  # Peers send keys as soon as this node serves, so the handlers must exist first.
     ) as node:
         cache = Cache(node)
+        node.ready()  # Until then, no key has a replica.
         node.set_serving("serving")
         threading.Thread(target=cache.follow_assignment).start()
         try:

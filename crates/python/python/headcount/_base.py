@@ -190,11 +190,12 @@ class BaseNode:
     def assignment(self, /, **tags: str) -> Assignment:
         """Return the present `Assignment` of keys to the serving members with these tags.
 
-        It is cheap while the members and the tags stay the same.
+        It is empty while the node is joining. It is cheap while the members and the tags stay the same.
         """
         check_tags(tags)
         members, known = self.members, self._assignment
-        if known is None or known[0] is not members or known[1] != tags:
+        # A join can begin and end without a change of the members.
+        if known is None or known[0] is not members or known[1] != tags or not known[2] or self.doubt == "joining":
             known = self._assignment = members, tags, Assignment(self._node.assignment(tags))
         return known[2]
 

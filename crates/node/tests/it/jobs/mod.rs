@@ -4,6 +4,7 @@
 mod blocked_runtime;
 mod doubts;
 mod histories;
+mod joining;
 mod journal;
 mod key_lists;
 mod limits;

@@ -12,6 +12,7 @@ use super::{Outcome, forever};
 pub(super) struct Run {
     pub(super) member: &'static str,
     pub(super) key: String,
+    pub(super) value: Vec<u8>,
     pub(super) began: Instant,
     pub(super) ended: Option<Instant>,
     pub(super) has_committed: bool,
@@ -31,7 +32,15 @@ impl Journal {
     pub(super) fn open(&self, member: &'static str, job: &Job) -> OpenRun {
         let key = job.key().to_owned();
         let mut runs = self.lock();
-        runs.push(Run { member, key, began: Instant::now(), ended: None, has_committed: false });
+        let value = job.value().to_vec();
+        runs.push(Run {
+            member,
+            key,
+            value,
+            began: Instant::now(),
+            ended: None,
+            has_committed: false,
+        });
         OpenRun { journal: self.clone(), number: runs.len() - 1 }
     }
 

@@ -8,6 +8,7 @@ mod joining;
 mod journal;
 mod key_lists;
 mod limits;
+mod maps;
 mod membership;
 mod restarts;
 mod service;
@@ -17,6 +18,7 @@ mod threads;
 use std::future::{Pending, pending};
 use std::time::Duration;
 
+use headcount::store::SharedMap;
 use headcount::testing::Cluster;
 use headcount::{Member, Node};
 
@@ -37,6 +39,10 @@ fn is_worker(member: &Member) -> bool {
 
 fn keys(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("job-{number:02}")).collect()
+}
+
+fn work_list(node: &Node) -> SharedMap {
+    node.store().map("work", None)
 }
 
 async fn lone_worker() -> (Cluster, Node) {

@@ -21,10 +21,12 @@ mod events;
 mod gauges;
 
 use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::registry::Registry;
 
 use crate::node::Node;
@@ -47,6 +49,9 @@ struct NodeCollector {
 impl Collector for NodeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         gauges::encode(&mut encoder, &self.node)?;
+        let restarts = ConstCounter::new(self.node.shared().jobs.restarts.load(Relaxed));
+        let help = "Starts of jobs after a failure, a panic or a return";
+        restarts.encode(describe(&mut encoder, "job_restarts", help, MetricType::Counter)?)?;
         counters::encode(&mut encoder, &self.node.stats())
     }
 }

@@ -98,4 +98,5 @@ kinds! {
     Alone => "alone",
     OldRelease => "old_release",
     NotAdmitted => "not_admitted",
+    JobsFailing => "jobs_failing",
 }

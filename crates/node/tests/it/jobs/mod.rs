@@ -3,6 +3,7 @@
 #[cfg(feature = "system-tests")]
 mod blocked_runtime;
 mod doubts;
+mod failures;
 mod histories;
 mod joining;
 mod journal;

@@ -2,8 +2,9 @@
 
 import asyncio
 import functools
+import sys
 import time
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 
 import pytest
 import uvloop
@@ -270,3 +271,22 @@ def test_a_forked_child_leaves_the_block_and_the_jobs_of_its_parent_alone(script
     """)
     assert (subject.expect("child:"), subject.expect("parent:")) == ("child: 7", "parent: reports False")
     assert subject.wait() == 0
+
+
+async def test_a_job_that_has_lost_its_cancellation_is_reported_and_cancelled_again_under_3_11(node, caplog):
+    may_end = asyncio.Event()
+
+    async def work(job):
+        with suppress(asyncio.CancelledError):
+            await asyncio.Future()
+        await may_end.wait()
+
+    async with node.run_jobs(["job"], work, grace=0) as jobs:
+        await until(jobs.running)
+        jobs.set_keys([])
+        try:
+            await until(lambda: "the job job still runs 1 s after its cancellation" in caplog.text)
+            await asyncio.sleep(0.1)
+            assert jobs.running() == ([] if sys.version_info < (3, 12) else ["job"])
+        finally:
+            may_end.set()

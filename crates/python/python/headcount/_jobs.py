@@ -5,6 +5,7 @@ The runner decides when jobs start, restart and end. But a cancelled task may ru
 
 import asyncio
 import inspect
+import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import TypeAlias
@@ -13,6 +14,12 @@ from weakref import WeakValueDictionary
 from . import _native, _process
 from ._wait import Stream, result
 from .errors import ConfigError, ForkedError
+
+# A cancelled task gets at least this long to end before it is reported.
+_CANCEL_TIME_MIN_S = 1.0
+
+# Before 3.12, `asyncio.wait_for` swallows a cancellation that arrives together with its result.
+_MAY_LOSE_CANCELLATION = sys.version_info < (3, 12)
 
 
 class Job:
@@ -45,9 +52,10 @@ Work: TypeAlias = Callable[[Job], Awaitable[object]]
 class Jobs:
     """The jobs of a node, from `Node.run_jobs`."""
 
-    def __init__(self, native: _native.Jobs, starts: _native.Source[_native.Job], work: Work) -> None:
+    def __init__(self, native: _native.Jobs, starts: _native.Source[_native.Job], work: Work, grace: float = 0) -> None:
         self._native = native
         self._work = work
+        self._grace = grace
         self._tasks: set[asyncio.Task[None]] = set()
         self._running: set[str] = set()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -72,7 +80,7 @@ class Jobs:
     async def _dispatch(self, starts: _native.Source[_native.Job]) -> None:
         async for job in Stream(starts, Job):
             task = self._spawn(self._run(job), f"headcount job {job.key}")
-            self._spawn(_cancel_when_dropped(job, task), f"headcount watcher of job {job.key}")
+            self._spawn(_cancel_when_dropped(job, task, self._grace), f"headcount watcher of job {job.key}")
 
     def _dispatch_ended(self, _: object) -> None:
         """The runner has ended, or the application has cancelled the task that starts the jobs."""
@@ -145,10 +153,17 @@ class Jobs:
             self._native.stop(0)
 
 
-async def _cancel_when_dropped(job: Job, task: asyncio.Task[None]) -> None:
+async def _cancel_when_dropped(job: Job, task: asyncio.Task[None], grace: float) -> None:
     # The drop also ends `job.stopping()`, but wakes this first. So a job that waits there gets the cancellation.
     await result(job._native.dropped())
     task.cancel()
+    patience = max(grace, _CANCEL_TIME_MIN_S)
+    while not task.done() and not (await asyncio.wait([task], timeout=patience))[0]:
+        action = "it is cancelled again" if _MAY_LOSE_CANCELLATION else "it must not ignore CancelledError"
+        with _process.logging_safely():
+            _process.logger.warning("the job %s still runs %g s after its cancellation; %s", job.key, patience, action)
+        if _MAY_LOSE_CANCELLATION:
+            task.cancel()
 
 
 def to_keys(keys: Iterable[str]) -> list[str]:

@@ -178,7 +178,8 @@ class Node(BaseNode):
 
         Leaving the block in any way signals `Job.stopping`, and cancels the jobs that still run after `grace`. A
         cancellation during the grace ends the grace. The block's exit, and a key's next job on this node, wait until a
-        cancelled task has ended, however long that takes.
+        cancelled task has ended. If it still runs after `grace`, but at least a second, a warning is logged. Python
+        3.11 can lose a cancellation, so there the task is then cancelled again, even in a `finally`.
 
         Args:
             keys: The keys of all jobs, the same on every node.
@@ -196,7 +197,7 @@ class Node(BaseNode):
         tags = dict(tags or {})
         check_tags(tags)
         runner, starts = self._node.run_jobs(to_keys(keys), tags, require_quorum, go_on_alone_after, grace)
-        jobs = Jobs(runner, starts, work)
+        jobs = Jobs(runner, starts, work, grace)
         try:
             async with jobs._until_ended() as scope:
                 yield jobs

@@ -5,6 +5,7 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
 use headcount::Node;
@@ -15,6 +16,7 @@ use tokio::sync::mpsc;
 use crate::error::duration;
 use crate::fork::ProcessBound;
 use crate::source::Source;
+use crate::store::SharedMap;
 
 /// Further jobs wait in the runner until Python has taken these.
 const STARTS_MAX: usize = 64;
@@ -29,10 +31,26 @@ pub(crate) struct Jobs {
     runner: ProcessBound<Arc<ownership::Jobs>>,
 }
 
+#[derive(FromPyObject)]
+pub(crate) enum Keys {
+    Map(Py<SharedMap>),
+    List(Vec<String>),
+}
+
 /// Starts the runner. The source has each job that should start, until the runner has ended.
-pub(crate) fn run(node: Node, changes: OwnershipChanges, keys: Vec<String>) -> (Jobs, Source) {
+pub(crate) fn run(
+    node: Node,
+    changes: OwnershipChanges,
+    keys: Keys,
+    grace: Duration,
+) -> PyResult<(Jobs, Source)> {
     let (starts, mut received) = mpsc::channel(STARTS_MAX);
-    let runner = Arc::new(changes.spawn_jobs(keys, move |job| stand_in(job, starts.clone())));
+    let work = move |job| stand_in(job, starts.clone());
+    let runner = Arc::new(match keys {
+        Keys::Map(map) => changes.spawn_map_jobs(map.get().handle()?, work),
+        Keys::List(keys) => changes.spawn_jobs(keys, work),
+    });
+    runner.set_restart_grace(grace);
 
     let watched = Arc::clone(&runner);
     let starts = stream::poll_fn(move |context| received.poll_recv(context))
@@ -40,7 +58,7 @@ pub(crate) fn run(node: Node, changes: OwnershipChanges, keys: Vec<String>) -> (
         .map(|start| Job(ProcessBound::new(start)))
         .take_until(async move { watched.stopped().await });
     let jobs = Jobs { node: ProcessBound::new(node), runner: ProcessBound::new(runner) };
-    (jobs, Source::stream(starts))
+    Ok((jobs, Source::stream(starts)))
 }
 
 async fn stand_in(job: ownership::Job, starts: mpsc::Sender<Start>) -> Outcome {
@@ -83,6 +101,10 @@ struct Start {
 impl Job {
     fn key(&self) -> PyResult<&str> {
         Ok(self.0.get()?.job.key())
+    }
+
+    fn value(&self) -> PyResult<&[u8]> {
+        Ok(self.0.get()?.job.value())
     }
 
     fn is_stopping(&self) -> PyResult<bool> {

@@ -187,18 +187,18 @@ impl Node {
     /// `grace` is only checked, so that a wrong value fails before any job starts.
     fn run_jobs(
         &self,
-        keys: Vec<String>,
+        keys: jobs::Keys,
         tags: Tags,
         require_quorum: bool,
         go_on_alone_after: Option<f64>,
         grace: f64,
     ) -> PyResult<(Jobs, Source)> {
-        duration("grace", grace)?;
+        let grace = duration("grace", grace)?;
         let mut changes = self.ownership_changes(tags, go_on_alone_after)?;
         if require_quorum {
             changes = changes.require_quorum();
         }
-        Ok(jobs::run(self.node.get()?.clone(), changes, keys))
+        jobs::run(self.node.get()?.clone(), changes, keys, grace)
     }
 
     fn ready(&self) -> PyResult<Source> {

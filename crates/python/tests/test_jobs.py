@@ -290,3 +290,24 @@ async def test_a_job_that_has_lost_its_cancellation_is_reported_and_cancelled_ag
             assert jobs.running() == ([] if sys.version_info < (3, 12) else ["job"])
         finally:
             may_end.set()
+
+
+async def test_the_jobs_follow_a_shared_map(node):
+    steps, feeds = [], node.store.map("feeds")
+
+    async def work(job):
+        steps.append((job.key, job.value))
+        await job.stopping()
+        await asyncio.sleep(0.01)
+        steps.append("committed")
+
+    feeds["news"] = "old"
+    async with node.run_jobs(feeds, work, grace=FOREVER) as jobs:
+        await until(lambda: steps)
+        feeds["news"] = "new"
+        await until(lambda: len(steps) == 3)
+        del feeds["news"]
+        await until(lambda: not jobs.running())
+        with pytest.raises(headcount.ConfigError, match="shared map"):
+            jobs.set_keys(["other"])
+    assert steps == [("news", b"old"), "committed", ("news", b"new")]

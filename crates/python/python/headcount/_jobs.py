@@ -34,6 +34,11 @@ class Job:
         self._native = native
 
     @property
+    def value(self) -> bytes:
+        """The value of the key's entry when this job started, if the keys are a shared map. Otherwise empty."""
+        return self._native.value()
+
+    @property
     def is_stopping(self) -> bool:
         """Whether the job should finish its work and return. Also true once the job is cancelled or has ended."""
         return self._native.is_stopping()
@@ -60,11 +65,18 @@ class Jobs:
         self._running: set[str] = set()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._may_start = True
+        self._follows_map = False
         self._block: asyncio.Timeout | None = None
         self._spawn(self._dispatch(starts), "headcount jobs").add_done_callback(self._dispatch_ended)
 
     def set_keys(self, keys: Iterable[str]) -> None:
-        """Replace the keys on this node. A job goes on undisturbed if its key stays."""
+        """Replace the keys on this node. A job goes on undisturbed if its key stays.
+
+        Raises:
+            ConfigError: The jobs follow a shared map.
+        """
+        if self._follows_map:
+            raise ConfigError("keys: these jobs follow a shared map; write to the map instead")
         self._native.set_keys(to_keys(keys))
 
     def running(self) -> list[str]:

@@ -14,7 +14,7 @@ from ._process import LEAVE_TIMEOUT_S
 from ._records import Call
 from ._wait import Stream, result
 from .errors import CallError, NotRunningError, SeatLostError
-from .store import Store
+from .store import SharedMap, Store
 
 Handler: TypeAlias = Callable[[Call], Awaitable[Data | None] | Data | None]
 
@@ -159,7 +159,7 @@ class Node(BaseNode):
     @asynccontextmanager
     async def run_jobs(
         self,
-        keys: Iterable[str],
+        keys: Iterable[str] | SharedMap,
         work: Work,
         *,
         tags: Mapping[str, str] | None = None,
@@ -182,7 +182,8 @@ class Node(BaseNode):
         3.11 can lose a cancellation, so there the task is then cancelled again, even in a `finally`.
 
         Args:
-            keys: The keys of all jobs, the same on every node.
+            keys: The keys of all jobs, the same on every node. Or a shared map, which gives one job for each entry,
+                once the store has its peers' data. A new `Job.value` stops the job with `grace`, and starts it again.
             work: A coroutine function that takes a `Job`.
             tags: The keys are spread over the serving members with these tags. Default: all serving members.
             require_quorum: Run no job without a `quorum`. This overrides `go_on_alone_after`.
@@ -196,8 +197,10 @@ class Node(BaseNode):
         check_work(work)
         tags = dict(tags or {})
         check_tags(tags)
-        runner, starts = self._node.run_jobs(to_keys(keys), tags, require_quorum, go_on_alone_after, grace)
+        source = keys._native if isinstance(keys, SharedMap) else to_keys(keys)
+        runner, starts = self._node.run_jobs(source, tags, require_quorum, go_on_alone_after, grace)
         jobs = Jobs(runner, starts, work, grace)
+        jobs._follows_map = isinstance(keys, SharedMap)
         try:
             async with jobs._until_ended() as scope:
                 yield jobs

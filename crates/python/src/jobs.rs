@@ -81,6 +81,12 @@ impl Jobs {
         Ok(())
     }
 
+    /// Ready once the runner has dropped all jobs for good.
+    fn stopped(&self) -> PyResult<Source> {
+        let runner = Arc::clone(self.runner.get()?);
+        Ok(Source::stream(stream::once(async move { runner.stopped().await })))
+    }
+
     /// Whether the runner has ended, or is about to because the node has stopped.
     fn has_ended(&self) -> PyResult<bool> {
         let has_stopped = self.runner.get()?.stopped().now_or_never().is_some();

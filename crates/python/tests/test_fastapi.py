@@ -83,3 +83,38 @@ def test_uvicorn_answers_while_it_drains(script, observer):
     assert http(f"http://{address}/ready").json() == {"state": "draining"}
     server.send_signal(signal.SIGINT)
     until_blocking(lambda: observer.members["subject"].status == "left")
+
+
+@pytest.mark.parametrize(
+    "blocks",
+    [
+        "node, node.run_jobs(['job'], work, tags=TAGS), serving(app, node, drain=0)",
+        "serving(app, node, drain=0), node.run_jobs(['job'], work, tags=TAGS)",
+    ],
+)
+def test_sigterm_gives_the_jobs_their_grace_before_the_drain(script, observer, tmp_path, blocks):
+    steps = tmp_path / "steps"
+    server = script(f"""
+        import asyncio, contextlib, pathlib, fastapi, uvicorn
+        from headcount.fastapi import serving
+        TAGS = {{"role": "worker"}}
+        node, steps = headcount.Node(**OPTIONS, tags=TAGS), pathlib.Path({str(steps)!r})
+
+        async def work(job):
+            steps.write_text("started")
+            await job.stopping()
+            await asyncio.sleep(0.3)
+            steps.write_text(f"committed while {{node.own.serving}}")
+
+        @contextlib.asynccontextmanager
+        async def lifespan(app):
+            async with {blocks}:
+                yield
+            steps.write_text(steps.read_text() + ", and left the blocks")
+
+        uvicorn.run(fastapi.FastAPI(lifespan=lifespan), port={free_address().split(":")[1]})
+    """)
+    until_blocking(steps.exists)
+    server.terminate()
+    until_blocking(lambda: "blocks" in steps.read_text())
+    assert steps.read_text() == "committed while serving, and left the blocks"

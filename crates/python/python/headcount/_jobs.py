@@ -66,6 +66,7 @@ class Jobs:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._may_start = True
         self._follows_map = False
+        self._is_stopped_early = False
         self._block: asyncio.Timeout | None = None
         self._spawn(self._dispatch(starts), "headcount jobs").add_done_callback(self._dispatch_ended)
 
@@ -97,7 +98,7 @@ class Jobs:
     def _dispatch_ended(self, _: object) -> None:
         """The runner has ended, or the application has cancelled the task that starts the jobs."""
         self._end_now()
-        if self._block:
+        if self._block and not self._is_stopped_early:
             self._block.reschedule(0)
 
     @asynccontextmanager
@@ -159,6 +160,12 @@ class Jobs:
                 self._end_now()
         if cancellation:
             raise cancellation
+
+    async def _stop_early(self) -> None:
+        """Give the jobs their grace and end them, while the block runs on. Any event loop may call this."""
+        self._is_stopped_early, self._may_start = True, False
+        self._native.stop(self._grace)
+        await result(self._native.stopped())
 
     def _end_now(self) -> None:
         with suppress(ForkedError):

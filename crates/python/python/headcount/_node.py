@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager, closing
+from functools import cached_property
 from typing import Self, TypeAlias
 
 from . import _native, _process
@@ -201,14 +202,28 @@ class Node(BaseNode):
         runner, starts = self._node.run_jobs(source, tags, require_quorum, go_on_alone_after, grace)
         jobs = Jobs(runner, starts, work, grace)
         jobs._follows_map = isinstance(keys, SharedMap)
+        self._jobs.add(jobs)
         try:
             async with jobs._until_ended() as scope:
                 yield jobs
-            if scope.expired() or runner.has_ended():
+            if scope.expired() or (runner.has_ended() and not jobs._is_stopped_early):
                 cause = "their tasks were cancelled" if self.is_running else "the node has stopped"
                 raise NotRunningError(f"the jobs have ended, because {cause}; leave the block of run_jobs first")
         finally:
-            await jobs._stop(grace)
+            try:
+                await jobs._stop(grace)
+            finally:
+                self._jobs.discard(jobs)
+
+    @cached_property
+    def _jobs(self) -> set[Jobs]:
+        """The jobs of the open `run_jobs` blocks."""
+        return set()
+
+    async def _stop_jobs(self) -> None:
+        """End all jobs, each with its grace. A drain would cancel them at once."""
+        # After a fork, the set may have the parent's jobs, which raise.
+        await asyncio.gather(*[jobs._stop_early() for jobs in list(self._jobs)], return_exceptions=True)
 
     @asynccontextmanager
     async def lead(self, group: str, *, lease: float = 3.0, fitness: int = 0) -> AsyncGenerator[Seat, None]:

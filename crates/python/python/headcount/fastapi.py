@@ -40,8 +40,9 @@ def lifespan(node: Node, *, drain: float = 2.0) -> Callable[[FastAPI], AbstractA
 async def serving(app: FastAPI, node: Node, *, drain: float = 2.0) -> AsyncGenerator[None, None]:
     """Let the node serve while the application does. In a lifespan of your own, make this the innermost block.
 
-    It starts and closes the node, unless that runs already. On SIGTERM the node shows as draining for `drain` seconds
-    before uvicorn learns of the signal, so that peers and balancers stop sending while the port is still open.
+    It starts and closes the node, unless that runs already. On SIGTERM the jobs of `Node.run_jobs` end, with their
+    grace. Then the node shows as draining for `drain` seconds before uvicorn learns of the signal, so that peers and
+    balancers stop sending while the port is still open.
     This needs uvicorn, alone or as gunicorn's worker class. Other servers and Ctrl-C do not wait, but the node still
     leaves gracefully.
 
@@ -72,6 +73,7 @@ async def _serve_until(
     await asyncio.sleep(_LISTEN_DELAY_S)
     await _announce(node, Serving.SERVING)
     await terminated.wait()
+    await node._stop_jobs()
     await _announce(node, Serving.DRAINING)
     await asyncio.sleep(drain)
     stop_server(signal.SIGTERM, None)

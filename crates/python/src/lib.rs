@@ -27,6 +27,7 @@ mod runtime;
 mod seed_port;
 mod service;
 mod source;
+mod start;
 mod store;
 mod testing;
 mod ticket;
@@ -47,12 +48,13 @@ mod _native {
         jobs::{Job, Jobs},
         lead::Seat,
         members::Members,
-        node::{Node, start},
+        node::Node,
         ownership::{Assignment, Change, Ownership},
         ring::Ring,
         runtime::{pause, start_runtime},
         service::Reply,
         source::Source,
+        start::{cancelled_starts, start},
         store::{SharedMap, Store},
         testing::Cluster,
         ticket::{new_ticket, redact},

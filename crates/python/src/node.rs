@@ -23,9 +23,9 @@ use crate::options::{Options, serving, with_ports};
 use crate::ownership::{Assignment, Change, Ownership, with_tags};
 use crate::runtime::{handle, spawn};
 use crate::seed_port::SeedPorts;
+use crate::service;
 use crate::source::{Source, Value};
 use crate::store::Store;
-use crate::{bind, service};
 
 #[pyclass(frozen, module = "headcount._native")]
 pub(crate) struct Node {
@@ -33,14 +33,6 @@ pub(crate) struct Node {
     elections: ProcessBound<Option<Elections>>,
     /// Taken when the node stops.
     seed_ports: ProcessBound<Mutex<SeedPorts>>,
-}
-
-#[pyfunction]
-pub(crate) fn start(#[pyo3(from_py_with = Options::read)] options: Options) -> PyResult<Source> {
-    spawn(async move {
-        let (node, seed_ports) = bind::start(&options).await?;
-        Node::new(node, seed_ports, &options).await
-    })
 }
 
 impl Node {

@@ -5,6 +5,7 @@ use std::thread;
 
 use pyo3::prelude::*;
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::watch;
 use tracing::dispatcher::set_default;
 
 use crate::error::NotRunningError;
@@ -15,6 +16,8 @@ use crate::source::{Source, Value};
 struct Runtime {
     handle: Handle,
     epoll: Option<Epoll>,
+    /// Has a receiver for each node that leaves because its start was cancelled.
+    leaving: watch::Sender<()>,
 }
 
 static RUNTIME: Mutex<Option<ProcessBound<Runtime>>> = Mutex::new(None);
@@ -40,7 +43,7 @@ pub(crate) fn start_runtime(debug: bool) -> PyResult<Option<Source>> {
         log_here();
         runtime.block_on(std::future::pending::<()>());
     })?;
-    *current = Some(ProcessBound::new(Runtime { handle, epoll }));
+    *current = Some(ProcessBound::new(Runtime { handle, epoll, leaving: watch::Sender::new(()) }));
     Ok(Some(records))
 }
 
@@ -52,10 +55,18 @@ pub(crate) fn pause() -> Option<Pause> {
     Some(Pause::new(&runtime.handle, runtime.epoll.as_ref()))
 }
 
-pub(crate) fn handle() -> PyResult<Handle> {
+fn with_runtime<T>(read: impl FnOnce(&Runtime) -> T) -> PyResult<T> {
     let current = lock(&RUNTIME);
     let runtime = current.as_ref().ok_or_else(|| NotRunningError::new_err("start a node first"))?;
-    Ok(runtime.get()?.handle.clone())
+    Ok(read(runtime.get()?))
+}
+
+pub(crate) fn handle() -> PyResult<Handle> {
+    with_runtime(|runtime| runtime.handle.clone())
+}
+
+pub(crate) fn leaving() -> PyResult<watch::Sender<()>> {
+    with_runtime(|runtime| runtime.leaving.clone())
 }
 
 /// Runs a future until it ends or its source is closed.

@@ -11,7 +11,7 @@ import uvloop
 
 import headcount
 from headcount import events
-from support import first, until
+from support import first, free_address, until
 
 
 async def test_a_cancelled_reader_loses_nothing(start):
@@ -114,3 +114,23 @@ def test_blocking_calls_time_out(observer):
         observer.wait_for(2, timeout=0.01)
     with pytest.raises(TimeoutError):
         observer.store.watch().get(timeout=0)
+
+
+async def test_a_cancelled_start_leaves_the_cluster_and_frees_its_port_for_the_next(start, monkeypatch):
+    a = await start("a")
+    b = headcount.Node(cluster="test", name="b", bind=free_address(), seeds=[a.address])
+    events = a.events()
+    with monkeypatch.context() as patch:
+        # The task never learns of the start.
+        patch.setattr("headcount._wait.take", lambda _: asyncio.Future())
+        starting = asyncio.create_task(b.start())
+        await asyncio.sleep(0)
+    await a.wait_for(2)
+    starting.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await starting
+    async with b:
+        async for event in events:
+            if event.kind in ("left", "failed", "restarted"):
+                break
+    assert event.kind == "left"

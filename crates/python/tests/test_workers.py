@@ -1,6 +1,5 @@
 """Worker processes that share their settings, and that are replaced."""
 
-import asyncio
 import errno
 import socket
 from contextlib import suppress

@@ -47,6 +47,7 @@ class Node(BaseNode):
         """Bind the port and start the protocol. Joining goes on in the background; `ready` waits for it.
 
         `serving` replaces the constructor's. A closed node can be started again, and so can a parent's after a fork.
+        If the start is cancelled, the node leaves the cluster in the background.
 
         Raises:
             ConfigError: An argument of the constructor is invalid.

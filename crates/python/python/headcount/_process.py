@@ -73,6 +73,7 @@ def _leave_at_exit() -> None:
     for stopped in [node.stop(LEAVE_TIMEOUT_S) for node in list(running)]:
         result_blocking(stopped)
     if _log:
+        result_blocking(_native.cancelled_starts())
         records, thread = _log
         _forward_log(records, timeout=0)
         records.close()

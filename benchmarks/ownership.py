@@ -11,6 +11,7 @@ Needs root, iproute2 and nftables. Everything runs on loopback addresses in a ne
 # times with two owners are upper bounds.
 
 import argparse
+import http.client
 import json
 import os
 import shutil
@@ -18,16 +19,20 @@ import signal
 import statistics
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, suppress
+from functools import partial
 from typing import NamedTuple
 
 # The example's only seed is the address of worker a.
 HOSTS = {"a": "127.0.0.1", "b": "127.0.0.2", "c": "127.0.0.3"}
 PORT = 7946
+HTTP_PORT = 8080
+JOBS = 12
 # Every job is printed again after five seconds. By then, fast crash detection is set up too.
 SETTLE_SECONDS = 6
 TIMEOUT_SECONDS = 90
@@ -60,6 +65,14 @@ def wait_until(what: str, is_done: Callable[[], bool]) -> float:
     return time.monotonic()
 
 
+def succeeds(name: str, method: str, path: str) -> bool:
+    connection = http.client.HTTPConnection(HOSTS[name], HTTP_PORT, timeout=TIMEOUT_SECONDS)
+    with closing(connection), suppress(ConnectionError):
+        connection.request(method, path)
+        return connection.getresponse().status == 200
+    return False
+
+
 def cut(name: str) -> float:
     """Drops all packets between this worker and the other workers."""
     host, others = HOSTS[name], ", ".join(address for other, address in HOSTS.items() if other != name)
@@ -79,27 +92,28 @@ class Cluster:
         self.workers, self.headcount, self.stack = workers, headcount, stack
         self.processes: dict[str, subprocess.Popen[str]] = {}
         self.lines: list[Line] = []
+        self.folder = stack.enter_context(tempfile.TemporaryDirectory())
         stack.callback(heal)
         for name in HOSTS:
             self.start(name)
-            self.await_job(name)
+            wait_until(f"{name} is ready", partial(succeeds, name, "GET", "/ready"))
+        for number in range(JOBS):
+            wait_until("a job is added", partial(succeeds, "a", "PUT", f"/jobs/job-{number}"))
         time.sleep(SETTLE_SECONDS)
         self.owners = {line.job: line.worker for line in self.lines}
 
     def start(self, name: str) -> None:
-        process = subprocess.Popen([self.workers, name, f"{HOSTS[name]}:{PORT}"], stdout=subprocess.PIPE, text=True)
+        command = [os.path.abspath(self.workers), name, f"{HOSTS[name]}:{PORT}", f"{HOSTS[name]}:{HTTP_PORT}"]
+        process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=self.folder)
         self.processes[name] = process
         self.stack.callback(process.wait)
         self.stack.callback(process.kill)
 
         def read() -> None:
             for text in process.stdout or ():
-                self.lines.append(Line(time.monotonic(), name, text.split()[-1]))
+                self.lines.append(Line(time.monotonic(), name, text.split(":")[0]))
 
         threading.Thread(target=read, daemon=True).start()
-
-    def await_job(self, name: str) -> None:
-        wait_until(f"{name} has a job", lambda: any(line.worker == name for line in self.lines))
 
     def stop(self, name: str, how: signal.Signals) -> float:
         stopped = time.monotonic()

@@ -61,7 +61,7 @@ impl Instance {
         let to_log = || log.as_file().try_clone().expect("a handle");
         match kind {
             Example::Service => command.args([name, &gossip, &http]).stdout(to_log()),
-            Example::Workers => command.args([name, &gossip]).stdout(Stdio::piped()),
+            Example::Workers => command.args([name, &gossip, &http]).stdout(Stdio::piped()),
             // Each host is a zone.
             Example::Cache => command.args([name, name, &gossip]).stdout(Stdio::piped()),
         };
@@ -73,11 +73,9 @@ impl Instance {
     /// Waits for the sign by which the example tells a rolling deploy to go on.
     pub(super) fn await_ready(&mut self) {
         eventually(&format!("{} is ready", self.name), || match self.kind {
-            Example::Service => {
+            Example::Service | Example::Workers => {
                 TcpStream::connect(&self.http).is_ok() && self.get("/ready").0 == 200
             }
-            // Each of the hosts owns a job.
-            Example::Workers => !self.jobs().is_empty(),
             Example::Cache => self.lines().iter().any(|line| line.ends_with("has its keys")),
         });
     }
@@ -87,11 +85,18 @@ impl Instance {
         request(&self.http, "GET", path, "")
     }
 
+    /// Adds a job through a worker.
+    pub(super) fn add_job(&self, key: &str) {
+        eventually("the job is confirmed", || {
+            request(&self.http, "PUT", &format!("/jobs/{key}"), "x").0 == 200
+        });
+    }
+
     /// The jobs of a worker that have taken a step since the last call.
     pub(super) fn jobs(&mut self) -> BTreeSet<String> {
         self.lines()
             .iter()
-            .filter_map(|line| Some(line.rsplit_once(" of ")?.1.to_owned()))
+            .filter_map(|line| Some(line.split_once(": step ")?.0.to_owned()))
             .collect()
     }
 
@@ -117,6 +122,9 @@ impl Instance {
             Example::Workers => {
                 self.output = None;
                 eventually("a job panics", || self.log().contains("panicked"));
+                eventually("it shows", || {
+                    self.get("/metrics").1.contains("{kind=\"jobs_failing\"} 1")
+                });
                 let pipe = File::open(format!("/proc/{}/fd/1", self.process.id()));
                 self.output = Some(pipe.expect("the worker still runs"));
                 false

@@ -1,15 +1,15 @@
 //! The examples that users copy survive a service's ordinary life.
 //!
 //! They run as real processes, because their seeds and their signal handlers are in `main`, and
-//! `Cluster::add` would add live seeds. By default, the test only replaces the hosts and deploys.
-//! With `HEADCOUNT_THOROUGH=1`, it takes all steps, which needs a few minutes.
+//! `Cluster::add` would add live seeds. By default, the test only replaces the hosts and deploys,
+//! and stops all workers, whose jobs are in their state files. With `HEADCOUNT_THOROUGH=1`, it takes all steps, which needs a few minutes.
 
 mod instance;
 mod site;
 
 use headcount_tests::{example, in_namespace, program};
 use instance::Example;
-use site::Site;
+use site::{JOBS, Site};
 
 const OLD_HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const NEW_HOSTS: [&str; 3] = ["h4", "h5", "h6"];
@@ -39,6 +39,9 @@ fn life_cycle(test: &str, kind: Example) {
         for host in OLD_HOSTS {
             site.add(&[host]);
         }
+        if kind == Example::Workers {
+            (0..JOBS).for_each(|number| site.instance("h1").add_job(&format!("job-{number}")));
+        }
         site.check("the first start");
         if headcount_tiers::thorough() {
             site.deploy();
@@ -57,6 +60,8 @@ fn life_cycle(test: &str, kind: Example) {
             scale_to_one_and_back(&mut site);
             fail_own_task(&mut site);
             dead_host(&mut site);
+        }
+        if headcount_tiers::thorough() || kind == Example::Workers {
             full_stop(&mut site);
         }
     });

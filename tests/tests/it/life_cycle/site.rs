@@ -27,6 +27,8 @@ const HOSTS: [(&str, &str); 7] = [
 /// Each job of the example `workers` takes a step within this time.
 const STEP_TIME: Duration = Duration::from_millis(5_500);
 
+pub(super) const JOBS: usize = 12;
+
 /// The DNS name lists a new host, and drops an old one, this late.
 const DNS_LAG: Duration = Duration::from_secs(5);
 
@@ -38,7 +40,7 @@ pub(super) struct Site {
     executable: PathBuf,
     instances: BTreeMap<&'static str, Instance>,
     hosts: BTreeMap<&'static str, Host>,
-    /// Has the ticket, and the file that all hosts see as /etc/hosts.
+    /// Has the ticket, the state files, and the file that all hosts see as /etc/hosts.
     folder: TempDir,
     ticket: String,
     dns_name: String,
@@ -110,6 +112,12 @@ impl Site {
 
     /// Registers new hosts for the DNS, and starts their instances.
     pub(super) fn add(&mut self, hosts: &[&'static str]) {
+        for file in
+            hosts.iter().flat_map(|host| ["state", "state.maps"].map(|it| format!("{host}.{it}")))
+        {
+            // Only a name that is used again has files.
+            let _ = fs::remove_file(self.folder.path().join(file));
+        }
         self.in_dns.extend(hosts);
         self.publish_dns();
         self.start(hosts);
@@ -128,6 +136,7 @@ impl Site {
             let mut command = self.hosts[host].command(&self.executable);
             // Without RESOLV_MULTI, glibc may return only a name's first address in /etc/hosts.
             command.env("HEADCOUNT_TICKET", &self.ticket).env("RESOLV_MULTI", "on");
+            command.current_dir(&self.folder);
             self.instances.insert(host, Instance::start(self.kind, command, host, ip(host)));
         }
         for host in hosts {
@@ -238,7 +247,7 @@ impl Site {
             steps();
             std::thread::sleep(STEP_TIME);
             let jobs = steps();
-            jobs.len() == 12 && BTreeSet::from_iter(jobs).len() == 12
+            jobs.len() == JOBS && BTreeSet::from_iter(jobs).len() == JOBS
         });
     }
 

@@ -311,3 +311,21 @@ async def test_the_jobs_follow_a_shared_map(node):
         with pytest.raises(headcount.ConfigError, match="shared map"):
             jobs.set_keys(["other"])
     assert steps == [("news", b"old"), "committed", ("news", b"new")]
+
+
+async def test_a_job_whose_wait_for_always_has_its_result_ends_with_its_key(node):
+    may_end = False
+
+    async def work(job):
+        queue = asyncio.Queue()
+        while not may_end:
+            queue.put_nowait(1)
+            await asyncio.wait_for(queue.get(), 5)
+
+    async with node.run_jobs(["job"], work, grace=0) as jobs:
+        await until(jobs.running)
+        jobs.set_keys([])
+        try:
+            await until(lambda: not jobs.running())
+        finally:
+            may_end = True

@@ -6,9 +6,10 @@ The runner decides when jobs start, restart and end. But a cancelled task may ru
 import asyncio
 import inspect
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
+import types
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable
 from contextlib import asynccontextmanager, suppress
-from typing import TypeAlias
+from typing import Any, TypeAlias
 from weakref import WeakValueDictionary
 
 from . import _native, _process
@@ -20,6 +21,9 @@ _CANCEL_TIME_MIN_S = 1.0
 
 # Before 3.12, `asyncio.wait_for` swallows a cancellation that arrives together with its result.
 _MAY_LOSE_CANCELLATION = sys.version_info < (3, 12)
+
+# A task that has been cancelled this often is taken to lose every cancellation.
+_LOST_CANCELLATIONS = 3
 
 
 class Job:
@@ -124,7 +128,8 @@ class Jobs:
                     return
                 self._running.add(job.key)
                 try:
-                    await self._work(job)
+                    work = self._work(job)
+                    await (_with_firm_cancellation(work) if _MAY_LOSE_CANCELLATION else work)
                 finally:
                     self._running.remove(job.key)
         except BaseException as error:
@@ -183,6 +188,28 @@ async def _cancel_when_dropped(job: Job, task: asyncio.Task[None], grace: float)
             _process.logger.warning("the job %s still runs %g s after its cancellation; %s", job.key, patience, action)
         if _MAY_LOSE_CANCELLATION:
             task.cancel()
+
+
+@types.coroutine
+def _with_firm_cancellation(work: Awaitable[object]) -> Generator[Any, Any, None]:
+    """Await `work`. If it keeps losing cancellations, raise one as soon as it waits again.
+
+    `Task.cancel` takes effect only after the tasks that are ready. So it never reaches a loop whose `wait_for` always
+    has its result by then.
+    """
+    steps = work.__await__()
+    with suppress(StopIteration):
+        awaited = steps.send(None)
+        while True:
+            try:
+                value = yield awaited
+            except BaseException as error:
+                awaited = steps.throw(error)
+                task = asyncio.current_task()
+                if isinstance(error, asyncio.CancelledError) and task and task.cancelling() >= _LOST_CANCELLATIONS:
+                    awaited = steps.throw(asyncio.CancelledError())
+            else:
+                awaited = steps.send(value)
 
 
 def to_keys(keys: Iterable[str]) -> list[str]:

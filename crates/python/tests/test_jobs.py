@@ -329,3 +329,14 @@ async def test_a_job_whose_wait_for_always_has_its_result_ends_with_its_key(node
             await until(lambda: not jobs.running())
         finally:
             may_end = True
+
+
+async def test_the_map_of_a_stopped_node_is_refused(node):
+    async def work(job):
+        await job.stopping()
+
+    async with headcount.Node(cluster="other", name="other", bind="127.0.0.1:0") as other:
+        outdated = other.store.map("work")
+    with pytest.raises(headcount.NotRunningError):
+        async with node.run_jobs(outdated, work):
+            pass

@@ -33,7 +33,7 @@ class Assignment:
         """Return the member that owns a key. Raises `NoOwnerError` if the assignment is empty."""
         for owner in self.replicas(key, 1):
             return owner
-        raise NoOwnerError("no selected member is serving; try again when one is")
+        raise NoOwnerError("no selected member is serving, or this node is still joining; try again later")
 
     def replicas(self, key: str | bytes, count: int) -> list[Member]:
         """Return up to `count` members for a key: the owner first, and in as many different zones as possible.

@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::store::{Changes, EntryChange, SharedMap};
+use crate::store::{Changes, EntryChange, SharedMap, Store};
 
 /// How often the runner looks whether a store that has no peer to ask has got its data.
 const SYNC_INTERVAL: Duration = Duration::from_millis(100);
+
+/// After an outage, jobs wait this long at most for the changes that this node has missed.
+const RESYNC_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The value of a key in a list.
 static NO_VALUE: Bytes = Bytes::new();
@@ -75,6 +78,11 @@ impl Keys {
 pub(super) struct MapFeed {
     /// `None` once the store has its data.
     synchronized: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Set after an outage, until the store has the changes that it has missed.
+    resynchronized: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Whether the supervisor may still have entries from before an outage.
+    is_outdated: bool,
+    store: Store,
     changes: Changes<EntryChange>,
 }
 
@@ -90,24 +98,54 @@ impl MapFeed {
                 }
             }
         });
-        MapFeed { synchronized: Some(synchronized), changes: map.watch() }
+        MapFeed {
+            synchronized: Some(synchronized),
+            resynchronized: None,
+            is_outdated: false,
+            store: map.store().clone(),
+            changes: map.watch(),
+        }
     }
 
-    /// Between one and `count` changes. Never completes without a feed, or after the node has
-    /// stopped. Cancel safe.
+    /// This node has lost its keys in an outage, and is in contact with its peers again.
+    pub(super) fn resynchronize(&mut self) {
+        let store = self.store.clone();
+        self.is_outdated = true;
+        self.resynchronized = Some(Box::pin(async move {
+            let compared = async {
+                while store.lacks_entries().await.is_some() {
+                    sleep(SYNC_INTERVAL).await;
+                }
+            };
+            // A silent peer must not keep the jobs from running.
+            let _ = timeout(RESYNC_TIME_MAX, compared).await;
+        }));
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
+    /// Up to `count` changes. Also completes without any when the feed stops being outdated.
+    /// Never completes without a feed, or after the node has stopped. Cancel safe.
     pub(super) async fn next(feed: &mut Option<MapFeed>, count: usize) -> Vec<EntryChange> {
-        let Some(MapFeed { synchronized, changes }) = feed else { return pending().await };
+        let Some(MapFeed { synchronized, resynchronized, is_outdated, changes, .. }) = feed else {
+            return pending().await;
+        };
         if let Some(wait) = synchronized {
             wait.await;
             *synchronized = None;
         }
         poll_fn(|context| {
+            resynchronized.take_if(|wait| wait.as_mut().poll(context).is_ready());
             let ready = std::iter::from_fn(|| match Pin::new(&mut *changes).poll_next(context) {
                 Poll::Ready(change) => change,
                 Poll::Pending => None,
             });
             let batch = Vec::from_iter(ready.take(count));
-            if batch.is_empty() { Poll::Pending } else { Poll::Ready(batch) }
+            let is_current = batch.len() < count && resynchronized.is_none();
+            let has_recovered = is_current && std::mem::take(is_outdated);
+            if batch.is_empty() && !has_recovered { Poll::Pending } else { Poll::Ready(batch) }
         })
         .await
     }

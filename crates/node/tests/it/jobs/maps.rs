@@ -106,3 +106,27 @@ async fn no_job_starts_before_the_store_has_the_data_of_its_peers() {
     jobs.stop(CALM).await;
     assert!(stop.elapsed() < Duration::from_secs(1), "a job has started too early");
 }
+
+#[tokio::test(start_paused = true)]
+async fn after_a_cut_no_job_starts_with_an_entry_that_has_changed_meanwhile() {
+    for seed in 0..5 {
+        let mut cluster = Cluster::new(seed);
+        let map = work_list(&cluster.add("b", |builder| builder).await);
+        cluster.add("c", |builder| builder).await;
+        let node = cluster.add("a", |builder| builder.tag("role", "worker")).await;
+        let (jobs, journal) = spawn(&node, &work_list(&node));
+        ["changed", "deleted"].into_iter().for_each(|key| map.put(key, "0").unwrap());
+        sleep(CALM).await;
+
+        cluster.cut(["a"], ["b", "c"]);
+        sleep(CALM).await;
+        assert!(jobs.running().is_empty());
+        map.put("changed", "1").unwrap();
+        map.delete("deleted").unwrap();
+        sleep(SECOND).await;
+        cluster.heal();
+        sleep(CALM).await;
+        let values = Vec::from_iter(journal.runs().into_iter().map(|run| run.value));
+        assert_eq!(values, [b"0", b"0", b"1"], "seed {seed}");
+    }
+}

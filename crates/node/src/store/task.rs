@@ -121,23 +121,18 @@ impl StoreTask {
         }
     }
 
-    /// While the store catches up, tells it which members are sessions. `followed` holds the
-    /// members of the last call.
+    /// While the store catches up, looks for its first other host. `followed` holds the members of
+    /// the last call.
     fn follow_hosts(&self, followed: &mut Option<Members>) {
         if self.store.lock().has_caught_up() {
             *followed = None;
             return;
         }
         let members = self.shared.members();
-        if followed.as_ref().is_some_and(|known| known.shares_list_with(&members)) {
-            return;
+        if !followed.as_ref().is_some_and(|known| known.shares_list_with(&members)) {
+            self.store.note_first_host();
+            *followed = Some(members);
         }
-
-        let sessions = members.iter_shared().filter(|member| members.is_session(member));
-        let sessions = sessions.map(|session| session.id()).collect();
-        self.store.lock().set_sessions(sessions);
-        self.store.note_first_host();
-        *followed = Some(members);
     }
 
     /// Failed hosts count as peers while this node may be cut off from them.

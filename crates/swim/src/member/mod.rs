@@ -137,6 +137,11 @@ impl Member {
         self.observed.proven_dead
     }
 
+    /// The name of the agent, if this member carries the tag of an HTTP session.
+    pub(crate) fn agent(&self) -> Option<&str> {
+        agent_of(&self.attributes)
+    }
+
     /// Whether an agent runs this member for a process that renews a session over HTTP. That
     /// process may still run when the member's ports are closed.
     #[doc(hidden)]

@@ -86,6 +86,15 @@ async def test_a_closed_node_refuses_writes() -> None:
             write("key", "value")
 
 
+async def test_a_map_lists_a_prefix_its_keys_and_its_length() -> None:
+    async with Cluster(1) as cluster:
+        jobs = cluster["n0"].store.map("jobs")
+        jobs.update({"b/2": b"y", "a": b"", "b/1": b"x", "c": b"z"})
+        del jobs["c"]
+        assert list(jobs.prefix("b/").items()) == [("b/1", b"x"), ("b/2", b"y")]
+        assert (list(jobs.keys()), len(jobs), jobs.prefix("c")) == (["a", "b/1", "b/2"], 3, {})
+
+
 async def test_delete_removes_an_entry_that_is_on_its_way_and_pop_does_not() -> None:
     async with Cluster(3) as cluster:
         maps = [cluster[name].store.map("checks") for name in ("n0", "n1", "n2")]

@@ -67,7 +67,11 @@ class SharedMap(MutableMapping[str, bytes]):
 
     def copy(self) -> dict[str, bytes]:
         """Return the entries of this moment."""
-        return dict(self._native.entries())
+        return self.prefix("")
+
+    def prefix(self, prefix: str) -> dict[str, bytes]:
+        """Return the entries whose keys begin with `prefix`, in the order of their keys."""
+        return self._native.prefix(prefix)
 
     def items(self) -> ItemsView[str, bytes]:
         """Return the items of a copy, which other members cannot change during a loop."""
@@ -113,10 +117,10 @@ class SharedMap(MutableMapping[str, bytes]):
         self._native.put(key, None)
 
     def __iter__(self) -> Iterator[str]:
-        return iter(self.copy())
+        return iter(self._native.keys())
 
     def __len__(self) -> int:
-        return len(self.copy())
+        return len(self._native)
 
     def __repr__(self) -> str:
         return f"<SharedMap {self.copy()}>"

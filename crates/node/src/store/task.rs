@@ -29,6 +29,9 @@ const ALONE_AFTER: Duration = Duration::from_secs(10);
 /// With less room than this, the shared maps count as full.
 const MAPS_ROOM_MIN_BYTES: usize = 1 << 20;
 
+/// After a reply with this many updates, other tasks get their turn.
+const LARGE_PAGE_UPDATES: usize = 1_024;
+
 pub(crate) struct StoreTask {
     pub(crate) name: Name,
     pub(crate) store: Store,
@@ -54,6 +57,7 @@ impl StoreTask {
             let latest = Instant::now() + pause;
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
             let now = || self.store.inner.clock.now();
+            let mut merged_updates = 0;
             tokio::select! {
                 // The order never depends on chance, so that tests repeat themselves. Datagrams
                 // come late, because peers can send them without end.
@@ -72,6 +76,7 @@ impl StoreTask {
                 },
                 Some(Ok((peer, reply))) = self.requests.join_next() => {
                     self.store.downloads().end(peer, reply.as_ref());
+                    merged_updates = reply.as_ref().map_or(0, |reply| reply.updates.len());
                     self.store.change(|store| store.answered(now(), peer, reply.as_ref()));
                 }
                 Some(input) = self.inputs.recv() => self.store.change(|store| input.pass_to(store, now())),
@@ -118,6 +123,11 @@ impl StoreTask {
             pause =
                 if lag.is_some() || may_lack_keys || is_fetching { CHECK_INTERVAL } else { IDLE };
             lagging.set(behind::problem(&self.name, lag, progress, catching_up));
+
+            // The next step is due at once, and the protocol may run on this thread.
+            if merged_updates >= LARGE_PAGE_UPDATES || self.store.lock().has_expired_entries(now) {
+                tokio::task::yield_now().await;
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use headcount_state::Time;
-use headcount_store::{Key, Limits, Store, Watch};
+use headcount_store::{Key, Limits, MapName, Store, Watch};
 
 use crate::pair::{fetch, pair};
 
@@ -55,5 +55,20 @@ fn each_deletion_is_sent_and_reported_about_once() {
         let (bytes, changes) = delete_all(count);
         // A deletion takes up to 38 bytes.
         assert!(bytes <= 2 * 38 * count && changes <= 2 * count, "{count}: {bytes} B, {changes}");
+    }
+}
+
+#[test]
+fn entries_that_expire_together_go_in_bounded_steps() {
+    let (mut store, _) = pair(Limits::default());
+    let map = MapName { name: "map".into(), lifetime_s: 1 };
+    for number in 0..3_000 {
+        store.put(Time::ZERO, &map, number.to_string(), Some("v".into()), None).unwrap();
+    }
+    let now = Time::from_millis(2_000);
+    for left in [1_976, 952, 0] {
+        assert!(store.poll_timeout().is_some_and(|due| due <= now));
+        store.tick(now);
+        assert_eq!(store.map_len(&map), left);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of the shared state.
 
 mod cost;
+mod cursors;
 mod lifetimes;
 mod messages;
 mod model;

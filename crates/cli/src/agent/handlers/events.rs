@@ -81,8 +81,8 @@ impl Source for NodeEvents {
         event.with_json(Some("snapshot"), &text.unwrap_or_default())
     }
 
-    fn change(&self, event: EventId, Change { name, json }: &Change) -> Option<Pieces> {
-        Some(event.with_json(Some(name), json))
+    fn change(&self, event: EventId, Change { name, json }: &Change) -> Pieces {
+        event.with_json(Some(name), json)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Once;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::http::HeaderMap;
@@ -74,8 +75,8 @@ pub(super) trait Source: Send + 'static {
     /// The present state as an event. It replaces this number of changes that the reader missed.
     fn snapshot(&self, event: EventId, missed: u64) -> Pieces;
 
-    /// A change as an event. `None` if the reader did not ask for it.
-    fn change(&self, event: EventId, change: &Self::Change) -> Option<Pieces>;
+    /// A change as an event.
+    fn change(&self, event: EventId, change: &Self::Change) -> Pieces;
 }
 
 impl<C> Default for Feed<C> {
@@ -86,6 +87,10 @@ impl<C> Default for Feed<C> {
 }
 
 impl<C: Send + Sync + 'static> Feed<C> {
+    pub(super) fn has_readers(&self) -> bool {
+        self.recorder.receiver_count() > 1
+    }
+
     /// Begins with a snapshot, or after the event that the client names in `Last-Event-ID`.
     pub(super) fn follow<S: Source<Change = C>>(
         &self,
@@ -119,7 +124,11 @@ impl<C: Send + Sync + 'static> Feed<C> {
 
 impl<C> Default for Changes<C> {
     fn default() -> Changes<C> {
-        Changes { since_ms: unix_ms(), first: 1, kept: VecDeque::new() }
+        /// No two recordings share a start, so that an id is valid in only one of them.
+        static NEXT_START_MS: AtomicU64 = AtomicU64::new(0);
+        NEXT_START_MS.fetch_max(unix_ms(), Ordering::Relaxed);
+        let since_ms = NEXT_START_MS.fetch_add(1, Ordering::Relaxed);
+        Changes { since_ms, first: 1, kept: VecDeque::new() }
     }
 }
 
@@ -201,14 +210,9 @@ impl<S: Source> Reader<S> {
             self.next = Some(end);
             return Some(self.source.snapshot(event, self.missed));
         };
-        for number in next..changes.end() {
-            self.next = Some(number + 1);
-            let event = self.source.change(changes.event(number), changes.get(number)?);
-            if event.is_some() {
-                return event;
-            }
-        }
-        None
+        let change = changes.get(next)?;
+        self.next = Some(next + 1);
+        Some(self.source.change(changes.event(next), change))
     }
 }
 

@@ -1,5 +1,4 @@
-//! `GET /v1/state-changes`: how the keys of members change, as server-sent events. Shared maps use
-//! the same code.
+//! `GET /v1/state-changes`: how the keys of members change, as server-sent events.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -10,19 +9,16 @@ use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::FutureExt;
-use headcount::Name;
-use headcount::store::{self, Change, EntryChange, Key, SharedMap, Store};
+use headcount::store::{Change, Store};
 use tokio::sync::watch;
 
 use super::App;
 use super::error::Refusal;
-use super::feed::{Changes, EventId, Feed, Source};
+use super::feed::{Changes, EventId, Source};
+use super::key_feeds::{KeyId, Selection, change_event, snapshot_event};
 use super::pieces::Pieces;
 use super::state::PrefixQuery;
 use crate::api::state::{KeyChange, KeyValue};
-
-/// A snapshot of at most this many keys is a copy.
-const COPIED_KEYS_MAX: usize = 1_024;
 
 /// Follows the keys that members write, as server-sent events. The first is a snapshot of all
 #[utoipa::path(
@@ -40,48 +36,21 @@ pub(super) async fn state_changes(
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     app.first_sync().await;
-    app.state_changes.follow(&app, &headers, Origin::Members(app.node.store().clone()), prefix)
+    let shared = app.key_feeds.of(Selection { map: None, prefix: prefix.clone() });
+    let (store, keys) = (app.node.store().clone(), Arc::clone(&shared.member_keys));
+    shared.feed.follow(&app, &headers, FollowedKeys { store, keys, prefix })
 }
 
-/// The change feed that all clients of the same keys share.
-#[derive(Default)]
-pub(super) struct StateChanges {
-    feed: Feed<KeyId>,
-    keys: SharedKeys,
-}
-
-/// Where the keys come from.
-pub(super) enum Origin {
-    Members(Store),
-    Map(SharedMap),
-}
-
-/// A key, and the member that wrote it. Keys of shared maps have none.
-type KeyId = (Option<Name>, Key);
-
-/// All keys after the recorded changes. The store may be ahead of these.
+/// The selected keys after the recorded changes. The store cannot tell which keys a member had
+/// before it failed or restarted.
 type Keys = BTreeMap<KeyId, Bytes>;
 
-/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is
-/// being sent.
-type SharedKeys = Arc<Mutex<Arc<Keys>>>;
-
-impl StateChanges {
-    /// Follows the keys with this prefix. The origin must always be the same.
-    pub(super) fn follow(
-        &self,
-        app: &App,
-        headers: &HeaderMap,
-        origin: Origin,
-        prefix: String,
-    ) -> Result<Response, Refusal> {
-        self.feed.follow(app, headers, FollowedKeys { origin, keys: self.keys.clone(), prefix })
-    }
-}
+/// Snapshots share the inner `Arc`. A change copies the keys only while a snapshot is being sent.
+pub(super) type MemberKeys = Arc<Mutex<Arc<Keys>>>;
 
 struct FollowedKeys {
-    origin: Origin,
-    keys: SharedKeys,
+    store: Store,
+    keys: MemberKeys,
     prefix: String,
 }
 
@@ -89,84 +58,43 @@ impl Source for FollowedKeys {
     type Change = KeyId;
 
     fn record(&self, recorded: watch::Sender<Changes<KeyId>>) {
-        match &self.origin {
-            Origin::Members(store) => record(store.watch(""), apply, self.keys.clone(), recorded),
-            Origin::Map(map) => record(map.watch(), apply_entry, self.keys.clone(), recorded),
+        let (mut changes, keys) = (self.store.watch(&self.prefix), Arc::clone(&self.keys));
+        // The initial keys are not recorded as changes, because each reader gets them in its snapshot.
+        while let Some(change) = changes.next().now_or_never().flatten() {
+            apply(Arc::make_mut(&mut lock(&keys)), change);
         }
+        tokio::spawn(async move {
+            let recording = async {
+                while let Some(change) = changes.next().await {
+                    let changed = apply(Arc::make_mut(&mut lock(&keys)), change);
+                    recorded.send_modify(|all| changed.into_iter().for_each(|key| all.push(key)));
+                }
+            };
+            tokio::select! {
+                () = recording => {}
+                () = recorded.closed() => {}
+            }
+        });
     }
 
     fn snapshot(&self, event: EventId, _: u64) -> Pieces {
-        let snapshot = share_or_copy(&lock(&self.keys), &self.prefix);
-        let prefix = self.prefix.clone();
+        let snapshot = Arc::clone(&lock(&self.keys));
         let mut after: Bound<KeyId> = Bound::Unbounded;
         let keys = std::iter::from_fn(move || {
-            let mut rest = snapshot.range((after.as_ref(), Bound::Unbounded));
             let (id @ (member, key), value) =
-                rest.find(|((_, key), _)| key.starts_with(&prefix))?;
+                snapshot.range((after.as_ref(), Bound::Unbounded)).next()?;
             after = Bound::Excluded(id.clone());
             Some(KeyValue::new(member.as_ref(), key, value))
         });
-
-        // The encoding of `KeyChange::Snapshot`.
-        event.with_array(r#"{"event":"snapshot","keys":"#, keys)
+        snapshot_event(event, keys)
     }
 
-    /// Sends the current value. If that is newer than the change, another change follows.
-    fn change(&self, event: EventId, changed: &KeyId) -> Option<Pieces> {
-        let (member, key) = changed;
-        key.starts_with(&self.prefix).then(|| {
-            let change = match lock(&self.keys).get(changed) {
-                Some(value) => KeyChange::Set(KeyValue::new(member.as_ref(), key, value)),
-                None => KeyChange::Deleted {
-                    member: member.as_ref().map(Name::to_string),
-                    key: key.to_string(),
-                },
-            };
-            fill(event, &change)
-        })
+    fn change(&self, event: EventId, changed: &KeyId) -> Pieces {
+        change_event(event, changed, lock(&self.keys).get(changed).map(|value| &**value))
     }
 }
 
-/// Keys that include those with this prefix. A small selection is copied, because sharing would
-/// make the next change copy all keys.
-fn share_or_copy(keys: &Arc<Keys>, prefix: &str) -> Arc<Keys> {
-    let selected = keys.iter().filter(|((_, key), _)| key.starts_with(prefix));
-    let selected = Vec::from_iter(selected.take(COPIED_KEYS_MAX + 1));
-    if selected.len() > COPIED_KEYS_MAX {
-        return Arc::clone(keys);
-    }
-    Arc::new(selected.into_iter().map(|(id, value)| (id.clone(), value.clone())).collect())
-}
-
-/// Applies changes to the keys, and records which ones have changed.
-fn record<C: Send + 'static>(
-    mut changes: store::Changes<C>,
-    apply: fn(&mut Keys, C) -> Vec<KeyId>,
-    keys: SharedKeys,
-    recorded: watch::Sender<Changes<KeyId>>,
-) {
-    // The initial keys are not recorded as changes, because each reader gets them in its snapshot.
-    while let Some(change) = changes.next().now_or_never().flatten() {
-        apply(Arc::make_mut(&mut lock(&keys)), change);
-    }
-    let readers = recorded.clone();
-    let recording = async move {
-        while let Some(change) = changes.next().await {
-            let changed = apply(Arc::make_mut(&mut lock(&keys)), change);
-            recorded.send_modify(|recorded| {
-                changed.into_iter().for_each(|key| recorded.push(key));
-            });
-        }
-    };
-    tokio::spawn(async move {
-        tokio::select! {
-            () = recording => {}
-            () = readers.closed() => {}
-        }
-    });
-}
-
-fn lock(keys: &SharedKeys) -> MutexGuard<'_, Arc<Keys>> {
+fn lock(keys: &MemberKeys) -> MutexGuard<'_, Arc<Keys>> {
     keys.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -182,40 +110,10 @@ fn apply(keys: &mut Keys, change: Change) -> Vec<KeyId> {
     }
 }
 
-/// As [`apply`], for a shared map.
-fn apply_entry(keys: &mut Keys, change: EntryChange) -> Vec<KeyId> {
-    match change {
-        EntryChange::Set { key, value } => vec![put(keys, (None, key), Some(value))],
-        EntryChange::Deleted { key } => vec![put(keys, (None, key), None)],
-    }
-}
-
 fn put(keys: &mut Keys, key: KeyId, value: Option<Bytes>) -> KeyId {
     match value {
         Some(value) => keys.insert(key.clone(), value),
         None => keys.remove(&key),
     };
     key
-}
-
-fn fill(event: EventId, change: &KeyChange) -> Pieces {
-    // Text is always valid JSON.
-    event.with_json(None, &serde_json::to_string(change).unwrap_or_default())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_large_selection_shares_the_keys() {
-        let entry = |key: String| ((None, Key::from(key)), Bytes::new());
-        let keys = (0..COPIED_KEYS_MAX).map(|number| format!("a{number}")).chain(["b".to_owned()]);
-        let keys = Arc::new(Keys::from_iter(keys.map(entry)));
-        assert!(Arc::ptr_eq(&share_or_copy(&keys, ""), &keys));
-        assert_eq!(
-            ["a", "b", "c"].map(|it| share_or_copy(&keys, it).len()),
-            [COPIED_KEYS_MAX, 1, 0]
-        );
-    }
 }

@@ -1,0 +1,54 @@
+//! What a request costs in a large store or history.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+
+use headcount_tests::{Agent, HANG_TIMEOUT};
+use serde_json::json;
+
+use crate::events::Reader;
+
+/// Writes `value` to many paths over one connection.
+fn put_all(agent: &Agent, paths: impl Iterator<Item = String>, value: &str) {
+    let mut stream = TcpStream::connect(&agent.http).expect("it listens");
+    stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("not zero");
+    let mut lines = BufReader::new(stream.try_clone().expect("a descriptor")).lines();
+    let head = format!("HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}", value.len());
+    let requests = Vec::from_iter(paths.map(|path| format!("PUT {path} {head}\r\n\r\n{value}")));
+    for batch in requests.chunks(100) {
+        stream.write_all(batch.concat().as_bytes()).expect("it reads");
+        let lines = lines.by_ref().map(|line| line.expect("text"));
+        for status in lines.filter(|line| line.starts_with("HTTP/1.1 ")).take(batch.len()) {
+            assert!(status.contains(" 204 "), "{status}");
+        }
+    }
+}
+
+#[test]
+fn changes_outside_its_prefix_cost_a_reader_no_snapshot() {
+    let a = Agent::start("a", &[]);
+    let feeds = [("/v1/maps/m", "/v1/map-changes?map=m&"), ("/v1/state", "/v1/state-changes?")];
+    for (keys, changes) in feeds {
+        let open = |header: &str| Reader::open(&a, &format!("{changes}prefix=own"), header);
+        let snapshot = open("").next().expect("a snapshot");
+        assert_eq!(snapshot.data["keys"], json!([]));
+        put_all(&a, (0..1_500).map(|number| format!("{keys}/other{number}")), "x");
+        put_all(&a, [format!("{keys}/own")].into_iter(), "x");
+
+        let next = open(&format!("Last-Event-ID: {}\r\n", snapshot.id)).next().expect("a change");
+        assert_eq!((&next.data["event"], &next.data["key"]), (&json!("set"), &json!("own")));
+    }
+}
+
+#[test]
+fn a_list_and_a_snapshot_of_many_steps_have_each_selected_entry_once() {
+    let a = Agent::start("a", &[]);
+    put_all(&a, (0..4_000).map(|number| format!("/v1/maps/m/{}{number:04}", number % 3)), "x");
+    let entries = (1..4_000).step_by(3).map(|it| json!({"key": format!("1{it:04}"), "value": "x"}));
+    let entries = json!(Vec::from_iter(entries));
+
+    assert!(a.get("/v1/maps/m?prefix=1") == entries);
+    let snapshot = Reader::open(&a, "/v1/map-changes?map=m&prefix=1", "").next();
+    assert!(snapshot.expect("a snapshot").data["keys"] == entries);
+    assert_eq!(a.get("/v1/maps")[0]["entries"], 4_000);
+}

@@ -20,6 +20,8 @@ pub struct Rules {
     pub resumed_owner_climbs: bool,
     /// Of two writes to an entry of a shared map, the later one wins.
     pub latest_wins: bool,
+    /// A member asks a peer for its recent changes before it compares all entries.
+    pub pulls_changes: bool,
 }
 
 impl Rules {
@@ -38,6 +40,7 @@ impl Default for Rules {
             deletions_kept: DELETIONS_KEPT,
             resumed_owner_climbs: true,
             latest_wins: true,
+            pulls_changes: true,
         }
     }
 }

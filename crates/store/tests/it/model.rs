@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -468,7 +469,7 @@ fn live_entries_can_use_the_full_capacity_after_any_writes_and_deletions() {
 fn length(sent: &Sent) -> usize {
     let (Sent::Datagram(message) | Sent::Request(message) | Sent::Reply(message)) = sent;
     let updates: usize = message.updates.iter().map(Update::len).sum();
-    updates + 40 * message.held.len() + 12 * message.symbols.len()
+    updates + 40 * (message.held.len() + message.samples.len()) + 12 * message.symbols.len()
 }
 
 #[test]
@@ -520,4 +521,149 @@ fn a_refresh_does_not_pass_the_keys_of_an_earlier_process_as_fresh() {
     assert_eq!(refresh(&mut world), (false, true));
     world.tell_table(0);
     assert_eq!(refresh(&mut world), (true, false));
+}
+
+impl World {
+    /// Members that have caught up, and share a map with this many entries.
+    fn with_map(seed: u64, rules: Rules, members: usize, entries: usize) -> World {
+        let mut world = World::new(seed, rules, members);
+        world.nodes.iter_mut().for_each(|node| node.store.set_complete());
+        world.burst(0, 0..entries, Some(10));
+        world.run_for(Duration::from_secs(5), |_| true);
+        assert!(world.has_equal_sums());
+        world
+    }
+
+    /// Writes values of this length to the numbered keys, or deletes them. Returns the bytes written,
+    /// as the limits count them.
+    fn burst(&mut self, index: usize, keys: Range<usize>, value_bytes: Option<usize>) -> usize {
+        self.writes += 1;
+        let value = value_bytes.map(|bytes| Bytes::from(format!("{:bytes$}", self.writes)));
+        let store = &mut self.nodes[index].store;
+        let put = |number: usize| {
+            let key = format!("k{number}");
+            store.put(self.now, &map(0), key.as_str(), value.clone(), None).unwrap();
+            32 + "map".len() + key.len() + value_bytes.unwrap_or(0)
+        };
+        keys.map(put).sum()
+    }
+
+    /// Each message takes 10 ms if it `arrives`, and each member sends two heartbeats a second.
+    /// Returns the bytes that were sent.
+    fn run_for(
+        &mut self,
+        time: Duration,
+        arrives: impl Fn(&(usize, usize, Sent)) -> bool,
+    ) -> usize {
+        let (end, mut bytes) = (self.now + time, 0);
+        while self.now < end {
+            self.now += Duration::from_millis(10);
+            for message in std::mem::take(&mut self.messages) {
+                bytes += length(&message.2);
+                if arrives(&message) { self.deliver(message) } else { self.lose(message) }
+            }
+            for index in 0..self.nodes.len() {
+                let peer = self.any();
+                if peer != index && self.random.random_bool(0.02) {
+                    self.heartbeat(index, peer);
+                }
+                self.drain(index);
+            }
+        }
+        bytes
+    }
+
+    fn has_equal_sums(&self) -> bool {
+        self.nodes.iter().all(|node| node.store.sum() == self.nodes[0].store.sum())
+    }
+}
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_burst_costs_each_peer_at_most_five_times_its_size_and_arrives_within_a_second() {
+    for (members, entries) in [(3, 50_000), (12, 10_000)] {
+        let mut world = World::with_map(1, Rules::default(), members, entries);
+        for (writer, writes, value_bytes) in [(0, 2_000, 10), (1, 8_000, 10), (2, 1_000, 1_000)] {
+            let written = world.burst(writer, 0..writes, Some(value_bytes));
+            let mut sent = world.run_for(SECOND, |_| true);
+            assert!(world.has_equal_sums(), "{members} members, {writes} writes");
+            sent += world.run_for(SECOND * 10, |_| true);
+            assert!(sent <= 5 * written * (members - 1), "{members}: {sent} B for {written} B");
+        }
+    }
+}
+
+/// The bytes that the repair of a missed burst takes, in multiples of the burst.
+fn cost_of_a_missed_burst(rules: Rules) -> usize {
+    let mut world = World::with_map(1, rules, 2, 40_000);
+    let written = world.burst(0, 0..2_000, Some(10));
+    world.run_for(SECOND * 3, |_| false);
+    let sent = world.run_for(SECOND * 20, |_| true);
+    assert!(world.has_equal_sums());
+    sent.div_ceil(written)
+}
+
+#[test]
+fn a_member_that_has_missed_a_burst_fetches_the_changes_and_does_not_compare_all_entries() {
+    assert!(cost_of_a_missed_burst(Rules::default()) <= 5);
+    assert!(cost_of_a_missed_burst(Rules { pulls_changes: false, ..Rules::default() }) > 10);
+}
+
+#[test]
+fn a_difference_that_no_sample_shows_is_repaired_even_under_constant_bursts() {
+    let mut world = World::with_map(1, Rules::default(), 2, 3_000);
+    // Both get the same entries, except for old ones that lie between the samples.
+    let put = |world: &mut World, index: usize, key: String| {
+        let store = &mut world.nodes[index].store;
+        store.put(world.now, &map(0), key, Some("v".into()), Some(1)).unwrap();
+    };
+    (0..1_500).for_each(|number| put(&mut world, 0, format!("hidden{number}")));
+    for number in 0..20_000 {
+        (0..2).for_each(|index| put(&mut world, index, format!("common{number}")));
+    }
+    world.run_for(SECOND, |_| false);
+
+    let hide_samples = |world: &mut World| {
+        for (_, _, Sent::Datagram(message) | Sent::Request(message) | Sent::Reply(message)) in
+            &mut world.messages
+        {
+            message.samples.retain(|sample| sample.after > 20_000);
+        }
+    };
+    for step in 0..4_000 {
+        if step % 100 == 0 {
+            world.burst(0, 0..300, Some(10));
+        }
+        hide_samples(&mut world);
+        world.run_for(Duration::from_millis(10), |_| true);
+    }
+    assert_eq!(world.nodes[1].store.map_prefix(&map(0), "hidden", None).count(), 1_500);
+}
+
+#[test]
+fn bursts_converge_despite_loss_restarts_and_forgotten_deletions() {
+    // About 1,500 deletions are remembered.
+    let limits = Limits { shared_bytes: 240_000, ..Limits::default() };
+    for seed in headcount_tiers::seeds(0..6, 200) {
+        let mut world = World::with_limits(seed, rules(), MEMBERS, limits);
+        world.nodes.iter_mut().for_each(|node| node.store.set_complete());
+        let mut pulls = 0;
+        let burst = |world: &mut World, index: usize| {
+            let first = world.random.random_range(0..3_000);
+            let keys = first..first + world.random.random_range(100..1_500);
+            let value_bytes = world.random.random_bool(0.6).then_some(10);
+            world.burst(index, keys, value_bytes);
+        };
+        for _ in 0..STEPS {
+            world.step_with(World::write, burst);
+            let is_pull =
+                |sent: &Sent| matches!(sent, Sent::Request(it) if it.changes_after.is_some());
+            pulls += world.messages.iter().filter(|(_, _, sent)| is_pull(sent)).count();
+        }
+        (0..MEMBERS).for_each(|index| world.tell_table(index));
+        world.run_for(SECOND * 60, |_| true);
+        assert!(pulls > 0, "seed {seed}");
+        assert_eq!(world.check().and(world.check_equal()), Ok(()), "seed {seed}");
+    }
 }

@@ -46,7 +46,7 @@ pub use client::Client;
 pub use elections::Elections;
 pub use network::Network;
 pub use problem::VoterProblem;
-pub use published::published_groups;
+pub use published::{published_group, published_groups};
 pub use start::StartError;
 pub use voter::Voter;
 pub use voters::{Voters, WrongCount};

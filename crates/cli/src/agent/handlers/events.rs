@@ -90,7 +90,6 @@ impl Source for NodeEvents {
 /// readers.
 async fn record(node: Node, events: Events, changes: watch::Sender<Changes<Change>>) {
     let mut leaders = LeaderChanges::new(&node);
-    // Each call of `next` reads the keys of all members, so an event must not interrupt it.
     let record_leaders = async {
         while let Some((group, leader)) = leaders.next().await {
             let change = leader_change(&group, leader);

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use headcount::inspector::FailureDocument;
-use headcount::view::{AccusationView, MemberView, ReportView, View};
+use headcount::view::{AccusationView, MemberReport, MemberView, View};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -24,6 +25,8 @@ use crate::show::terminal::Terminal;
 
 /// At most this many past events are listed for people.
 const EVENTS_MAX: usize = 50;
+
+const REPORT_PATH: &str = "/v1/report?events=true";
 
 /// With `--node`, `--follow` asks for the view at this interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -89,6 +92,15 @@ async fn poll(
     }
 }
 
+/// The part of a report that has the events.
+#[derive(Deserialize)]
+struct Report {
+    members: Vec<MemberReport>,
+    /// The number of events that the agent has left out.
+    #[serde(default)]
+    earlier_events: usize,
+}
+
 /// An event of the past.
 struct Past<'a> {
     at_ms: u64,
@@ -105,7 +117,7 @@ struct Past<'a> {
 impl<'a> Past<'a> {
     /// The events of all members and leaders, oldest first.
     fn all(
-        report: &'a ReportView,
+        report: &'a Report,
         failures: &[FailureDocument],
         leaders: &'a [LeaderView],
         view: &'a View,
@@ -180,18 +192,22 @@ impl<'a> Past<'a> {
 
 async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
     let view = source.view_for_text().await?;
-    let (report, failures, leaders): (ReportView, Vec<FailureDocument>, Vec<LeaderView>) =
-        match source {
-            Source::Agent(agent) => (
-                agent.get("/v1/report?events=true").await?,
-                agent.get("/v1/failures").await?,
-                agent.get("/v1/leaders").await?,
-            ),
-            Source::Node(node) => {
-                let history = node.history(None).await?;
-                (history.report, history.failures, Vec::new())
-            }
-        };
+    let (report, failures, leaders): (Report, Vec<FailureDocument>, Vec<LeaderView>) = match source
+    {
+        Source::Agent(agent) => (
+            match as_json {
+                true => agent.get(REPORT_PATH).await?,
+                false => agent.get_part(REPORT_PATH, &format!("last={EVENTS_MAX}")).await?,
+            },
+            agent.get("/v1/failures").await?,
+            agent.get("/v1/leaders").await?,
+        ),
+        Source::Node(node) => {
+            let history = node.history(None).await?;
+            let report = Report { members: history.report.members, earlier_events: 0 };
+            (report, history.failures, Vec::new())
+        }
+    };
 
     let events = Past::all(&report, &failures, &leaders, &view);
     if as_json {
@@ -201,8 +217,9 @@ async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
     let terminal = Terminal::now();
     output::line(&heading(&view, &terminal))?;
     let left_out = events.len().saturating_sub(EVENTS_MAX);
-    if left_out > 0 {
-        let events = plural(left_out as u64, "event");
+    let earlier = left_out + report.earlier_events;
+    if earlier > 0 {
+        let events = plural(earlier as u64, "event");
         output::line(&format!("{events} before these: add --json"))?;
     }
 

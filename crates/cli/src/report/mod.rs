@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use headcount::view::ReportView;
 
+use crate::client::escape;
 use crate::client::source::{Source, SourceArgs};
 use crate::failure::Failure;
 use crate::output;
@@ -48,11 +49,12 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let view = source.view_for_text().await?;
     let flags = source.flags();
     let member = args.member.as_deref();
-    let mut report: ReportView = match &source {
-        Source::Agent(agent) => {
-            agent.get(&format!("/v1/report?events={}", member.is_some())).await?
+    let mut report: ReportView = match (&source, member) {
+        (Source::Agent(agent), None) => agent.get("/v1/report?events=false").await?,
+        (Source::Agent(agent), Some(name)) => {
+            agent.get_part("/v1/report?events=true", &format!("member={}", escape(name))).await?
         }
-        Source::Node(node) => node.history(member).await?.report,
+        (Source::Node(node), _) => node.history(member).await?.report,
     };
     match member {
         None => report.members.iter_mut().for_each(|member| member.events.clear()),

@@ -3,8 +3,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use headcount_tests::{Agent, HANG_TIMEOUT};
-use serde_json::json;
+use headcount_tests::{Agent, HANG_TIMEOUT, eventually, headcount};
+use serde_json::{Value, json};
 
 use crate::events::Reader;
 
@@ -51,4 +51,40 @@ fn a_list_and_a_snapshot_of_many_steps_have_each_selected_entry_once() {
     let snapshot = Reader::open(&a, "/v1/map-changes?map=m&prefix=1", "").next();
     assert!(snapshot.expect("a snapshot").data["keys"] == entries);
     assert_eq!(a.get("/v1/maps")[0]["entries"], 4_000);
+}
+
+/// The time and the member of each event of a report, oldest first.
+fn events_of(report: &Value) -> Vec<(Option<u64>, String)> {
+    let mut events = Vec::new();
+    for member in report["members"].as_array().expect("a list") {
+        let of_member = member["events"].as_array().into_iter().flatten();
+        events.extend(of_member.map(|event| (event["at_ms"].as_u64(), member["name"].to_string())));
+    }
+    events.sort();
+    events
+}
+
+#[test]
+fn a_report_has_only_the_member_or_the_latest_events_that_were_asked_for() {
+    let a = Agent::start("a", &[]);
+    for number in 0..55 {
+        a.put_session(&format!("s{number}"), &json!({"ttl": "1h"}));
+    }
+    let all = || events_of(&a.get("/v1/report?events=true"));
+    eventually("the last events are a part of all", || {
+        let (last, all) = (a.get("/v1/report?last=7"), all());
+        let earlier = all.len().saturating_sub(7);
+        earlier >= 48 && events_of(&last) == all[earlier..] && last["earlier_events"] == earlier
+    });
+    eventually("the command counts the earlier events", || {
+        let text = headcount(&["events", "--agent", &a.http]).stdout;
+        text.contains(&format!("\n{} events before these", all().len() - 50))
+    });
+
+    let one = a.get("/v1/report?events=true&member=s3");
+    assert_eq!(one["members"].as_array().map(Vec::len), Some(1));
+    assert_eq!(
+        (&one["members"][0]["name"], &one["cluster"]["members"]),
+        (&json!("s3"), &json!(55))
+    );
 }

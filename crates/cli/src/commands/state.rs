@@ -13,6 +13,7 @@ use hyper::{Method, Request};
 use crate::api::DELIVERY_DEADLINE;
 use crate::api::error::Code;
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
+use crate::client::list::Sink;
 use crate::client::stream::follow;
 use crate::client::{Agent, DEADLINE, RequestError, escape};
 use crate::failure::Failure;
@@ -20,6 +21,9 @@ use crate::show::format::plural;
 use crate::show::table;
 use crate::show::terminal::Terminal;
 use crate::{input, output};
+
+/// A list prints this many keys at a time. The columns of a later block may be wider.
+const BLOCK_KEYS: usize = 2_048;
 
 /// Reads and writes the key-value pairs that members share
 #[derive(clap::Subcommand)]
@@ -220,30 +224,70 @@ impl Scope {
     }
 }
 
+/// Prints keys in blocks, as they arrive.
+struct Listing {
+    as_json: bool,
+    /// The titles of the table, until they are printed.
+    titles: Option<[&'static str; 3]>,
+    block: Vec<KeyValue>,
+    widths: Vec<usize>,
+    has_printed: bool,
+}
+
+impl Sink<KeyValue> for Listing {
+    fn push(&mut self, key: KeyValue) -> Result<(), Failure> {
+        if self.block.len() == BLOCK_KEYS {
+            self.print_block()?;
+            output::stop_if_closed()?;
+        }
+        self.block.push(key);
+        Ok(())
+    }
+}
+
+impl Listing {
+    fn print_block(&mut self) -> Result<(), Failure> {
+        let block = std::mem::take(&mut self.block);
+        let is_first = !std::mem::replace(&mut self.has_printed, true);
+        if self.as_json {
+            let array = serde_json::to_string_pretty(&block).map_err(std::io::Error::from)?;
+            let items = array.trim_start_matches('[').trim_end_matches("\n]");
+            return output::raw(&format!("{}{items}", if is_first { '[' } else { ',' }));
+        }
+        let rows = block.into_iter().map(|key| {
+            let value = shown(&key);
+            vec![key.member.unwrap_or_default().into(), key.key.into(), value.into()]
+        });
+        let titles = self.titles.take().map(|titles| titles.map(table::Cell::from).to_vec());
+        let rows = Vec::from_iter(titles.into_iter().chain(rows));
+        output::line(&table::fit_block(&rows, &mut self.widths, &Terminal::now()))
+    }
+}
+
 async fn list(args: &ListArgs) -> Result<(), Failure> {
     let path = format!("{}prefix={}", args.scope.path(None), escape(&args.prefix));
-    let keys: Vec<KeyValue> = args.agent.store_reader().get(&path).await?;
-    if args.json {
-        return output::json(&keys);
-    }
-    let text = match &args.scope.map {
-        Some(map) if keys.is_empty() => {
-            format!(
-                "the map {map} has no such keys; `headcount state maps{}` lists all maps, each with its --lifetime",
-                args.agent.flags()
-            )
-        }
-        None if keys.is_empty() => "no member has such keys".to_owned(),
-        map => {
-            // The table leaves out columns without text.
-            let member = if map.is_some() { "" } else { "member" };
-            let rows = keys.iter().map(|key| {
-                vec![key.member.clone().unwrap_or_default(), key.key.clone(), shown(key)]
-            });
-            table::fit([member, "key", "value"], rows, &Terminal::now())
-        }
+    // The table leaves out columns without text.
+    let member = if args.scope.map.is_some() { "" } else { "member" };
+    let listing = Listing {
+        as_json: args.json,
+        titles: Some([member, "key", "value"]),
+        block: Vec::new(),
+        widths: Vec::new(),
+        has_printed: false,
     };
-    output::line(&text)
+    let mut listing = args.agent.store_reader().list(&path, listing).await?;
+    if !listing.block.is_empty() {
+        listing.print_block()?;
+        return output::raw(if args.json { "\n]\n" } else { "" });
+    }
+    match &args.scope.map {
+        _ if args.json => output::line("[]"),
+        Some(map) => output::line(&format!(
+            "the map {map} has no such keys; `headcount state maps{}` lists all maps, each with its --lifetime",
+            args.agent.flags()
+        )),
+        None => output::line("no member has such keys"),
+    }
 }
 
 async fn maps(args: &MapsArgs) -> Result<(), Failure> {

@@ -72,7 +72,22 @@ pub(crate) fn fit<T: Into<String>>(
 /// continues on the next line instead if it shows something wrong, or if its name would look like
 /// another one.
 pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
+    fit_block(rows, &mut Vec::new(), terminal)
+}
+
+/// As [`fit_cells`], for one block of a long table. `needed` has the widths that the earlier blocks
+/// have needed, so that no column gets narrower.
+pub(crate) fn fit_block(
+    rows: &[Vec<Cell>],
+    needed: &mut Vec<usize>,
+    terminal: &Terminal,
+) -> String {
     let mut widths = widths(rows);
+    widths
+        .iter_mut()
+        .zip(needed.iter())
+        .for_each(|(width, earlier)| *width = (*width).max(*earlier));
+    needed.clone_from(&widths);
     let gaps = GAP.len() * widths.iter().filter(|width| **width > 0).count().saturating_sub(1);
     while widths.iter().sum::<usize>() + gaps > terminal.width {
         match widths.iter_mut().max() {
@@ -84,7 +99,10 @@ pub(crate) fn fit_cells(rows: &[Vec<Cell>], terminal: &Terminal) -> String {
     // The texts that each cut name stands for.
     let mut meanings: BTreeMap<(usize, String), BTreeSet<&str>> = BTreeMap::new();
     for (column, cell) in rows.iter().flat_map(|row| row.iter().enumerate().take(NAME_COLUMNS)) {
-        meanings.entry((column, cut(&cell.text, widths[column]))).or_default().insert(&cell.text);
+        if widths[column] < needed[column] {
+            let shown = (column, cut(&cell.text, widths[column]));
+            meanings.entry(shown).or_default().insert(&cell.text);
+        }
     }
 
     let line = |row: &Vec<Cell>| {

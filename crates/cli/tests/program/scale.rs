@@ -1,9 +1,10 @@
 //! What a request costs in a large store or history.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Stdio;
 
-use headcount_tests::{Agent, HANG_TIMEOUT, eventually, headcount};
+use headcount_tests::{Agent, HANG_TIMEOUT, eventually, headcount, program_command};
 use serde_json::{Value, json};
 
 use crate::events::Reader;
@@ -87,4 +88,34 @@ fn a_report_has_only_the_member_or_the_latest_events_that_were_asked_for() {
         (&one["members"][0]["name"], &one["cluster"]["members"]),
         (&json!("s3"), &json!(55))
     );
+}
+
+#[test]
+fn state_list_prints_rows_before_the_answer_has_ended() {
+    let entries = (0..5_000).map(|number| json!({"key": format!("k{number:04}"), "value": "]"}));
+    let entries = json!(Vec::from_iter(entries));
+    let rows = (0..5_000).map(|number| format!("k{number:04}  ]\n"));
+    let table = format!("key    value\n{}", String::from_iter(rows));
+    for (flags, expected) in [(&[][..], table), (&["--json"], format!("{entries:#}\n"))] {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("bound").to_string();
+        let mut command = program_command();
+        command.args(["state", "list", "--map", "m", "--agent", &address]).args(flags);
+        let mut list = command.stdout(Stdio::piped()).spawn().expect("the program is built");
+
+        let mut client = listener.accept().expect("it connects").0;
+        let request = BufReader::new(&client).lines().map(|line| line.expect("text"));
+        request.take_while(|line| !line.is_empty()).for_each(drop);
+        let body = entries.to_string();
+        let (most, last) = body.split_at(body.len() - 1);
+        write!(client, "HTTP/1.1 200 OK\r\n\r\n{most}").expect("it reads");
+        let mut output = BufReader::new(list.stdout.take().expect("piped"));
+        let mut text = String::new();
+        output.read_line(&mut text).expect("text");
+        client.write_all(last.as_bytes()).expect("it reads");
+        drop(client);
+
+        output.read_to_string(&mut text).expect("text");
+        assert!(list.wait().expect("a child").success() && text == expected, "{flags:?}");
+    }
 }

@@ -57,7 +57,6 @@ struct NodeEvents {
     failed_within: Duration,
 }
 
-/// As a `serde_json::Value`, this document would take ten times the memory of its text.
 #[derive(Serialize)]
 struct Snapshot {
     at_ms: u64,
@@ -74,11 +73,14 @@ impl Source for NodeEvents {
     }
 
     fn snapshot(&self, event: EventId, missed: u64) -> Pieces {
-        let view = View::recent(&self.node, self.failed_within);
+        let (view, members) = View::with_lazy_members(&self.node, self.failed_within);
         let text =
             serde_json::to_string(&Snapshot { at_ms: unix_ms(), event: "snapshot", missed, view });
         // Fails only for a map whose keys are no strings, and there is none.
-        event.with_json(Some("snapshot"), &text.unwrap_or_default())
+        let text = text.unwrap_or_default();
+        // The quotes of the field's name occur in no string, where they would be escaped.
+        let (before, after) = text.split_once(r#""members":[]"#).unwrap_or_default();
+        event.with_array(Some("snapshot"), (&format!(r#"{before}"members":"#), after), members)
     }
 
     fn change(&self, event: EventId, Change { name, json }: &Change) -> Pieces {
@@ -179,6 +181,24 @@ mod tests {
 
     fn listed(node: &Node) -> Vec<Value> {
         node.members().iter().map(|member| json!(member)).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_snapshot_is_the_view_in_pieces() {
+        let mut cluster = Cluster::new(0);
+        for number in 0..150 {
+            cluster.add(&format!("n{number}"), |it| it.tag("long", "x".repeat(250))).await;
+        }
+        cluster.agreement().await;
+        let node = cluster.node("n0");
+        let source = NodeEvents { node: node.clone(), failed_within: Duration::MAX };
+        let pieces = Vec::from_iter(source.snapshot(Changes::<()>::default().event(1), 0));
+        assert_eq!(pieces.len(), 2);
+
+        let text = String::from_utf8(pieces.concat()).unwrap();
+        let document: Value = serde_json::from_str(text.split_once("data: ").unwrap().1).unwrap();
+        assert_eq!(document["view"]["members"], json!(View::of(node).members));
+        assert_eq!(document["view"]["node"], "n0");
     }
 
     #[tokio::test(start_paused = true)]

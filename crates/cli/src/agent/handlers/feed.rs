@@ -50,18 +50,22 @@ pub(super) struct EventId(String);
 impl EventId {
     /// `json` must be one line.
     pub(super) fn with_json(self, name: Option<&str>, json: &str) -> Pieces {
-        let name = name.map(|name| format!("event: {name}\n")).unwrap_or_default();
-        pieces::whole(format!("id: {}\n{name}data: {json}\n\n", self.0))
+        pieces::whole(format!("{}{json}\n\n", self.head(name)))
     }
 
-    /// The data is a JSON object that begins with `start`, and whose last field is the array of
-    /// `items`.
+    /// The data is one line of JSON, with the array of `items` between two texts.
     pub(super) fn with_array<T: Serialize>(
         self,
-        start: &str,
+        name: Option<&str>,
+        (before, after): (&str, &str),
         items: impl Iterator<Item = T> + Send + 'static,
     ) -> Pieces {
-        pieces::array(&format!("id: {}\ndata: {start}", self.0), items, "}\n\n")
+        pieces::array(&(self.head(name) + before), items, format!("{after}\n\n"))
+    }
+
+    fn head(self, name: Option<&str>) -> String {
+        let name = name.map(|name| format!("event: {name}\n")).unwrap_or_default();
+        format!("id: {}\n{name}data: ", self.0)
     }
 }
 
@@ -167,7 +171,7 @@ impl<C> Changes<C> {
         format!("{}-{number}", self.since_ms)
     }
 
-    fn event(&self, number: u64) -> EventId {
+    pub(super) fn event(&self, number: u64) -> EventId {
         EventId(self.id(number))
     }
 }

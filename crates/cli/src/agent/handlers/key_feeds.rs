@@ -95,7 +95,7 @@ pub(super) fn snapshot_event(
     event: EventId,
     keys: impl Iterator<Item = KeyValue> + Send + 'static,
 ) -> Pieces {
-    event.with_array(r#"{"event":"snapshot","keys":"#, keys)
+    event.with_array(None, (r#"{"event":"snapshot","keys":"#, "}"), keys)
 }
 
 /// The event has the present value. If that is newer than the change, another change follows.

@@ -23,7 +23,7 @@ pub(super) fn whole(text: String) -> Pieces {
 pub(super) fn array<T: Serialize>(
     before: &str,
     items: impl Iterator<Item = T> + Send + 'static,
-    after: &'static str,
+    after: String,
 ) -> Pieces {
     let mut items = items.enumerate();
     let mut next_piece = Some(format!("{before}[").into_bytes());
@@ -47,7 +47,7 @@ pub(super) fn array<T: Serialize>(
 
 /// Answers with a JSON array. An answer that is shorter than a piece has a `Content-Length`.
 pub(super) fn list<T: Serialize>(items: impl Iterator<Item = T> + Send + 'static) -> Response {
-    let mut pieces = array("", items, "");
+    let mut pieces = array("", items, String::new());
     let first = pieces.next().unwrap_or_default();
     let body = if first.len() < PIECE_BYTES {
         Body::from(first)

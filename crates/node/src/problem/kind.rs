@@ -99,4 +99,5 @@ kinds! {
     OldRelease => "old_release",
     NotAdmitted => "not_admitted",
     JobsFailing => "jobs_failing",
+    CheckNotRun => "check_not_run",
 }

@@ -114,6 +114,9 @@ fn for_inspector(problem: Problem) -> Problem {
     let message = match problem.known_kind() {
         _ if problem.has_no_secrets => return problem,
         Some(ProblemKind::CheckFailing) => "a health check of this node fails".to_owned(),
+        Some(ProblemKind::CheckNotRun) => {
+            "this node has no file descriptor left to run a health check".to_owned()
+        }
         Some(ProblemKind::Configuration) => {
             "the configuration file of this node is invalid".to_owned()
         }

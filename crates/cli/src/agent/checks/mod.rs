@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::input;
 pub(crate) use header::{Header, header};
-pub(crate) use probe::probe;
+pub(crate) use probe::{Error, probe};
 pub(crate) use target::Target;
 
 const DURATION_MIN: Duration = Duration::from_millis(10);

@@ -5,6 +5,7 @@
 //! header of that name, and `user:password@` in the URL is sent as basic authentication.
 
 use std::future::pending;
+use std::io;
 
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Bytes;
@@ -12,8 +13,9 @@ use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONNECTION, HOST, USER_AGENT};
 use hyper::{HeaderMap, Request};
 use hyper_util::rt::TokioIo;
+use rustix::io::Errno;
 use tokio::io::{AsyncBufReadExt, BufReader, copy_bidirectional, duplex};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 
 use super::target::{HttpTarget, Target};
 use super::{Header, Settings};
@@ -26,14 +28,42 @@ const HEADERS_MAX: usize = 1_000;
 /// reset.
 const BODY_BYTES_MAX: usize = 10 << 10;
 
-/// Makes one attempt over a new connection. The error quotes nothing from the request or the reply
-/// but its status.
-pub(crate) async fn probe(target: &Target, settings: &Settings) -> Result<(), String> {
+/// Why an attempt has not passed.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Error {
+    /// The text quotes nothing from the request or the reply but its status.
+    Failed(String),
+    /// The agent has no file descriptor left, which says nothing about the service.
+    NoDescriptor,
+}
+
+/// Makes one attempt over a new connection.
+pub(crate) async fn probe(target: &Target, settings: &Settings) -> Result<(), Error> {
+    let mut lacks_descriptor = false;
+    let result = attempt(target, settings, &mut lacks_descriptor).await;
+    result.map_err(|text| if lacks_descriptor { Error::NoDescriptor } else { Error::Failed(text) })
+}
+
+fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
+}
+
+async fn attempt(
+    target: &Target,
+    settings: &Settings,
+    lacks_descriptor: &mut bool,
+) -> Result<(), String> {
     let Settings { timeout, headers, .. } = settings;
     let mut bad_status = None;
     let attempt = async {
-        let stream = TcpStream::connect(&target.address).await;
-        let stream = stream.map_err(|error| format!("cannot connect: {error}"))?;
+        let stream = TcpStream::connect(&target.address).await.map_err(|error| {
+            // The lookup of a name does not report that cause, so a new socket must show it.
+            *lacks_descriptor = match error.raw_os_error() {
+                Some(_) => is_out_of_descriptors(&error),
+                None => TcpSocket::new_v4().is_err_and(|error| is_out_of_descriptors(&error)),
+            };
+            format!("cannot connect: {error}")
+        })?;
         // If nothing listens on a local port, the kernel may choose it as the source port, and
         // connect it to itself.
         if stream.local_addr().is_ok_and(|local| stream.peer_addr().is_ok_and(|peer| peer == local))
@@ -145,7 +175,8 @@ mod tests {
             // An unread request would reset the connection.
             let _ = copy(&mut stream, &mut sink()).await;
         });
-        probe(&target, &Settings { timeout: Duration::from_secs(60), ..Settings::default() }).await
+        let settings = Settings { timeout: Duration::from_secs(60), ..Settings::default() };
+        attempt(&target, &settings, &mut false).await
     }
 
     #[tokio::test]

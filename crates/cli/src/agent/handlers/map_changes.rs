@@ -64,3 +64,32 @@ async fn push(recorded: &watch::Sender<Changes<KeyId>>, keys: &[Key]) {
         yield_now().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use headcount::testing::Cluster;
+
+    use super::*;
+
+    /// The bytes that a list and a watch of ten keys allocate, in a map with this many entries.
+    async fn allocated_bytes(entries: usize) -> u64 {
+        let cluster = Cluster::start(1).await;
+        let map = cluster.node("n0").store().map("m", None);
+        (0..entries).for_each(|number| map.put(format!("k{number:06}"), "x").unwrap());
+        let source = FollowedMap { map, prefix: "k00000".to_owned() };
+        let (recorder, changes) = watch::channel(Changes::default());
+        let measured = allocation_counter::measure(|| {
+            assert_eq!(source.map.prefix(&source.prefix).len(), 10);
+            source.record(recorder);
+            let snapshot = Vec::from_iter(source.snapshot(changes.borrow().event(0), 0)).concat();
+            assert!(snapshot.ends_with(b"{\"key\":\"k000009\",\"value\":\"x\"}]}\n\n"));
+        });
+        measured.bytes_total
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ten_keys_cost_the_same_in_a_small_and_in_a_large_map() {
+        let (small, large) = (allocated_bytes(100).await, allocated_bytes(10_000).await);
+        assert!(large <= 2 * small, "{small} B, {large} B");
+    }
+}

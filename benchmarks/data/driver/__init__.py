@@ -1,0 +1,1 @@
+"""Times the store, the groups and the history at three sizes."""

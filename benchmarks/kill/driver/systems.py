@@ -18,11 +18,12 @@ from typing import Literal, Protocol
 MEMBERS = Path(__file__).resolve().parents[1] / "members"
 DEBIAN_GOPATH = "/usr/share/gocode"
 NAMES = ("headcount", "headcount-encrypted", "headcount-will-off", "memberlist", "kinship")
-# Three libraries, one of them also with shorter timeouts, and two agents. All are unencrypted.
-COMPARED = ("headcount-library", "kinship-rust", "kinship-tuned", "memberlist", "headcount", "serf")
+# Three libraries, two of them also with other timeouts, and two agents. All are unencrypted.
+COMPARED = ("headcount-library", "headcount-9s", "kinship-rust", "kinship-tuned", "memberlist", "headcount", "serf")
 # The program in `members/rust`, and its options.
 RUST_MEMBERS = {
     "headcount-library": ("headcount-member",),
+    "headcount-9s": ("headcount-member", "--9s"),
     "kinship-rust": ("kinship-member",),
     "kinship-tuned": ("kinship-member", "--tuned"),
 }

@@ -15,10 +15,13 @@ use tokio::sync::watch;
 use super::App;
 use super::error::Refusal;
 use super::feed::{Changes, EventId, Source};
-use super::key_feeds::{KeyId, Selection, change_event, snapshot_event};
+use super::key_feeds::{KeyId, Recorder, Selection, Subscribers, change_event, snapshot_event};
 use super::pieces::Pieces;
 use super::state::PrefixQuery;
 use crate::api::state::{KeyChange, KeyValue};
+
+/// A snapshot of at most this many keys is a copy.
+const COPIED_KEYS_MAX: usize = 1_024;
 
 /// Follows the keys that members write, as server-sent events. The first is a snapshot of all
 #[utoipa::path(
@@ -36,53 +39,58 @@ pub(super) async fn state_changes(
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     app.first_sync().await;
-    let shared = app.key_feeds.of(Selection { map: None, prefix: prefix.clone() });
-    let (store, keys) = (app.node.store().clone(), Arc::clone(&shared.member_keys));
-    shared.feed.follow(&app, &headers, FollowedKeys { store, keys, prefix })
+    let selection = Selection { map: None, prefix: prefix.clone() };
+    let shared = app.key_feeds.of(selection, || record(app.node.store()));
+    let recorder = Arc::clone(&shared.recorder);
+    shared.feed.follow(&app, &headers, FollowedKeys { recorder, prefix })
 }
 
-/// The selected keys after the recorded changes. The store cannot tell which keys a member had
-/// before it failed or restarted.
+/// All keys after the recorded changes. The store cannot tell which keys a member had before it
+/// failed or restarted.
 type Keys = BTreeMap<KeyId, Bytes>;
 
-/// Snapshots share the inner `Arc`. A change copies the keys only while a snapshot is being sent.
+/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is
+/// being sent.
 pub(super) type MemberKeys = Arc<Mutex<Arc<Keys>>>;
 
+/// Follows the keys of all members.
+fn record(store: &Store) -> Recorder {
+    let (mut changes, member_keys) = (store.watch(""), MemberKeys::default());
+    // The initial keys are not recorded as changes, because each reader gets them in its snapshot.
+    while let Some(change) = changes.next().now_or_never().flatten() {
+        apply(Arc::make_mut(&mut lock(&member_keys)), change);
+    }
+    let subscribers = Subscribers::default();
+    let (keys, feeds) = (Arc::clone(&member_keys), subscribers.clone());
+    let task = tokio::spawn(async move {
+        while let Some(change) = changes.next().await {
+            let changed = apply(Arc::make_mut(&mut lock(&keys)), change);
+            feeds.publish(&changed);
+        }
+    });
+    Recorder { subscribers, member_keys, task: task.abort_handle() }
+}
+
 struct FollowedKeys {
-    store: Store,
-    keys: MemberKeys,
+    recorder: Arc<Recorder>,
     prefix: String,
 }
 
 impl Source for FollowedKeys {
     type Change = KeyId;
 
-    fn record(&self, recorded: watch::Sender<Changes<KeyId>>) {
-        let (mut changes, keys) = (self.store.watch(&self.prefix), Arc::clone(&self.keys));
-        // The initial keys are not recorded as changes, because each reader gets them in its snapshot.
-        while let Some(change) = changes.next().now_or_never().flatten() {
-            apply(Arc::make_mut(&mut lock(&keys)), change);
-        }
-        tokio::spawn(async move {
-            let recording = async {
-                while let Some(change) = changes.next().await {
-                    let changed = apply(Arc::make_mut(&mut lock(&keys)), change);
-                    recorded.send_modify(|all| changed.into_iter().for_each(|key| all.push(key)));
-                }
-            };
-            tokio::select! {
-                () = recording => {}
-                () = recorded.closed() => {}
-            }
-        });
+    fn record(&self, feed: watch::Sender<Changes<KeyId>>) {
+        self.recorder.subscribers.add(&self.prefix, feed);
     }
 
     fn snapshot(&self, event: EventId, _: u64) -> Pieces {
-        let snapshot = Arc::clone(&lock(&self.keys));
+        let snapshot = share_or_copy(&lock(&self.recorder.member_keys), &self.prefix);
+        let prefix = self.prefix.clone();
         let mut after: Bound<KeyId> = Bound::Unbounded;
         let keys = std::iter::from_fn(move || {
+            let mut rest = snapshot.range((after.as_ref(), Bound::Unbounded));
             let (id @ (member, key), value) =
-                snapshot.range((after.as_ref(), Bound::Unbounded)).next()?;
+                rest.find(|((_, key), _)| key.starts_with(&prefix))?;
             after = Bound::Excluded(id.clone());
             Some(KeyValue::new(member.as_ref(), key, value))
         });
@@ -90,8 +98,23 @@ impl Source for FollowedKeys {
     }
 
     fn change(&self, event: EventId, changed: &KeyId) -> Pieces {
-        change_event(event, changed, lock(&self.keys).get(changed).map(|value| &**value))
+        change_event(
+            event,
+            changed,
+            lock(&self.recorder.member_keys).get(changed).map(|value| &**value),
+        )
     }
+}
+
+/// Keys that include those with this prefix. A small selection is copied, because sharing would
+/// make the next change copy all keys.
+fn share_or_copy(keys: &Arc<Keys>, prefix: &str) -> Arc<Keys> {
+    let selected = keys.iter().filter(|((_, key), _)| key.starts_with(prefix));
+    let selected = Vec::from_iter(selected.take(COPIED_KEYS_MAX + 1));
+    if selected.len() > COPIED_KEYS_MAX {
+        return Arc::clone(keys);
+    }
+    Arc::new(selected.into_iter().map(|(id, value)| (id.clone(), value.clone())).collect())
 }
 
 fn lock(keys: &MemberKeys) -> MutexGuard<'_, Arc<Keys>> {
@@ -116,4 +139,21 @@ fn put(keys: &mut Keys, key: KeyId, value: Option<Bytes>) -> KeyId {
         None => keys.remove(&key),
     };
     key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_selection_shares_the_keys() {
+        let entry = |key: String| ((None, key.into()), Bytes::new());
+        let keys = (0..COPIED_KEYS_MAX).map(|number| format!("a{number}")).chain(["b".to_owned()]);
+        let keys = Arc::new(Keys::from_iter(keys.map(entry)));
+        assert!(Arc::ptr_eq(&share_or_copy(&keys, ""), &keys));
+        assert_eq!(
+            ["a", "b", "c"].map(|it| share_or_copy(&keys, it).len()),
+            [COPIED_KEYS_MAX, 1, 0]
+        );
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! | predicate | caller | evidence | effect |
 //! |---|---|---|---|
-//! | [`sign_of_being_alone`] | `wait` | the problem `Alone` or `OldPeersSilent`, or a doubt with a silent peer | a warning |
+//! | [`sign_of_being_alone`] | `wait` | the problem `Alone` or `OldPeersSilent`, or a doubt with a silent peer | a warning, if the wait passes |
 //! | [`is_alone_since_start`] | `health` | both the problem `OldPeersSilent` and the doubt `alone` | exit code 1 |
 //! | [`is_alone_by_network_fault`] | `watch` | a doubt with several silent peers, and no failure without a reason | peers stay listed |
 //!

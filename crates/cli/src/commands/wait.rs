@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
+use headcount::ProblemKind;
 use headcount::inspector::DoubtView;
 use headcount::view::View;
 use humantime::format_duration;
@@ -11,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::restarts::CaughtUp;
 use crate::api::vitals::ViewWithVitals;
-use crate::assessment::{State, partition, sign_of_being_alone};
+use crate::assessment::{State, is_peer, partition, sign_of_being_alone};
 use crate::client::source::{Source, SourceArgs};
 use crate::client::survey::Survey;
 use crate::failure::Failure;
@@ -50,12 +51,13 @@ pub(crate) struct Args {
     #[command(flatten)]
     source: SourceArgs,
 
-    /// Waits until at least this many members are live (up or suspect)
+    /// Waits until at least this many members are live (up or suspect). An agent that hears none
+    /// of its peers does not count them
     #[arg(long, value_name = "COUNT", value_parser = input::count)]
     members: Option<usize>,
 
     /// Waits until every live member answers, and all see the same statuses, tags and serving
-    /// states. With --node, it also waits while a member that is listed as down still runs
+    /// states. It waits while the agent hears none of its peers and, with --node, while a member that is listed as down still runs
     #[arg(long)]
     converged: bool,
 
@@ -127,11 +129,15 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Reac
         timeout_at(deadline, source.view_with_vitals()).await.map_err(silent)??;
     source.suggest_in(&mut view);
 
-    let text = check(args, source, &view, deadline).await?;
+    // A restarted node whose peers all refuse connections has no doubt, but knows no cluster either.
+    let is_alone = doubt.as_ref().is_some_and(|doubt| doubt.reason == "alone")
+        || (view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
+            && !view.members.iter().any(|it| State::of(it).is_live() && is_peer(it, &view)));
+    let text = check(args, source, &view, is_alone, deadline).await?;
     Ok(Reached { text, warning: alone_warning(&view, doubt.as_ref()) })
 }
 
-/// This is no failure, because scripts start hosts one after the other, and wait for each.
+/// This is no failure of a plain wait, because scripts start hosts one after the other, and wait for each.
 fn alone_warning(view: &View, doubt: Option<&DoubtView>) -> Option<String> {
     let finding = sign_of_being_alone(view, doubt)?;
     Some(format!(
@@ -145,6 +151,7 @@ async fn check(
     args: &Args,
     source: &Source,
     view: &View,
+    is_alone: bool,
     deadline: Instant,
 ) -> Result<String, Failure> {
     if let Some(distrust) = distrust(view, &Terminal::PLAIN) {
@@ -173,6 +180,17 @@ async fn check(
             missing = format!("{missing}\n{reason}");
         }
         return Err(Failure::Unmet(missing));
+    }
+
+    if is_alone {
+        // Nobody confirms a failure to a node that is alone, so its silent peers stay live.
+        let own = view.members.iter().filter(|it| State::of(it).is_live() && !is_peer(it, view));
+        if args.converged || wanted.is_some_and(|wanted| own.count() < wanted) {
+            return Err(Failure::Unmet(format!(
+                "{} is alone: it hears none of its peers; start them, or `headcount forget` those that are gone",
+                view.node
+            )));
+        }
     }
 
     if args.caught_up {

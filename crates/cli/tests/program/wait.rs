@@ -118,3 +118,16 @@ fn a_wait_for_all_members_says_how_to_replace_a_dead_voter() {
         ended.code == Some(1) && ended.stderr.contains("its replacement under the same name")
     });
 }
+
+#[test]
+fn an_agent_that_is_alone_does_not_count_its_silent_peer() {
+    let a = Agent::start_with("a", &[], &["--detection-time", "30s"]);
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    let wait = |count: &str, timeout: &str| {
+        headcount(&["wait", "--members", count, "--timeout", timeout, "--agent", &a.http]).code
+    };
+    assert_eq!(wait("2", "4m"), Some(0));
+    b.signal("STOP");
+    eventually("a is alone", || a.get("/v1/view")["doubt"]["reason"] == "alone");
+    assert_eq!(wait("2", "0s"), Some(1));
+}

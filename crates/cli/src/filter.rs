@@ -59,7 +59,12 @@ impl Filter {
                     let serving = input::boolean(&value);
                     filter.serving = Some(serving.map_err(|problem| format!("serving {problem}"))?);
                 }
-                _ => {}
+                // A misspelt filter would select every member.
+                _ => {
+                    return Err(format!(
+                        "the parameter {name} is unknown; the filters are status, tag, zone and serving"
+                    ));
+                }
             }
         }
         Ok(filter)
@@ -148,7 +153,6 @@ mod tests {
         member.tags.insert("rack".into(), "3".into());
         member.tags.insert("note".into(), "'as is'".into());
         for (query, matches) in [
-            ("other=1", true),
             ("tag=role&status=up", true),
             ("tag=role=api&tag=rack=3", true),
             ("tag=role=api&tag=rack=4", false),

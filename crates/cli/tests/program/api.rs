@@ -99,7 +99,7 @@ fn the_route_and_the_command_select_the_same_members() {
         ("status=failed&status=left", ""),
         ("serving&tag=role", "a"),
     ] {
-        assert_eq!(names(&get(&a, &format!("/v1/members?{query}&unknown=1"))), selected, "{query}");
+        assert_eq!(names(&get(&a, &format!("/v1/members?{query}"))), selected, "{query}");
         let flags: Vec<_> = query.split('&').map(|flag| format!("--{flag}")).collect();
         let mut args = vec!["members", "--json", "--agent", &a.http];
         args.extend(flags.iter().map(String::as_str));

@@ -42,21 +42,13 @@ use crate::filter::Filter;
 pub(super) async fn call(
     State(app): State<Arc<App>>,
     Path(service): Path<String>,
-    Query(parameters): Query<Vec<(String, String)>>,
+    Query(mut parameters): Query<Vec<(String, String)>>,
     payload: Bytes,
 ) -> Result<Response, Refusal> {
     let service = parse("service", &service, messaging::service)?;
     let mut deadline = handler_time(&app.node);
-    for (name, value) in &parameters {
-        match name.as_str() {
-            "timeout" => deadline = parse("timeout", value, messaging::call_timeout)?,
-            "status" | "tag" | "zone" | "serving" => {}
-            // A misspelt filter would call every member.
-            _ => {
-                let remedy = "use status, tag, zone, serving or timeout";
-                return Err(Refusal::invalid(format!("the parameter {name} is unknown; {remedy}")));
-            }
-        }
+    for (_, value) in parameters.extract_if(.., |(name, _)| name == "timeout") {
+        deadline = parse("timeout", &value, messaging::call_timeout)?;
     }
     let filter = Filter::from_query(parameters).map_err(Refusal::invalid)?;
 

@@ -32,12 +32,21 @@ const REST: &str = "Other commands";
 /// # Errors
 /// The arguments are invalid, or ask for help.
 pub(crate) fn parse(program: Command) -> Result<ArgMatches, clap::Error> {
-    let program = grouped(program).mut_subcommand("agent", with_headings);
+    let program = grouped(with_negative_numbers(program)).mut_subcommand("agent", with_headings);
     let terminal = Terminal::now();
     // By this width, clap decides whether a description begins beside its flag or below it.
     let program =
         if terminal.height.is_some() { program.term_width(terminal.width) } else { program };
     program.try_get_matches().map_err(suggest_by_meaning)
+}
+
+/// No flag is a digit, so a negative number is always a value.
+fn with_negative_numbers(command: Command) -> Command {
+    let command = command.mut_args(|argument| {
+        let takes_value = argument.get_action().takes_values();
+        argument.allow_negative_numbers(takes_value)
+    });
+    command.mut_subcommands(with_negative_numbers)
 }
 
 /// Replaces clap's suggestion for commands that other programs have. Clap goes by spelling, and

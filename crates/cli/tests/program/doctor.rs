@@ -223,3 +223,13 @@ fn a_key_that_is_listed_and_revoked_is_reported_until_the_file_is_corrected() {
     fs::write(file.path(), &key).expect("it is written");
     eventually("the warning ends", || !warns());
 }
+
+#[test]
+fn the_owner_of_a_name_sees_the_conflict_too() {
+    let (joining, _seed) = crate::doubt::joining("a", &[]);
+    for owner in [Agent::start("a", &[]), joining] {
+        let _clone = Agent::start("a", &["--seed", &owner.gossip]);
+        let doctor = || headcount(&["doctor", "--agent", &owner.http]).stdout;
+        eventually("doctor names it", || doctor().contains("has this node's name"));
+    }
+}

@@ -2,7 +2,8 @@
 //!
 //! - If the template fails, or the agent is absent, isolated or not joined, the last good file
 //!   stays. An agent that restarts without seeds gets 30 s to find its cluster.
-//! - If the selection or the output is empty, the file stays, unless `--allow-empty` is given.
+//! - If the selection is empty, the file keeps its members, except those that are evicted or
+//!   drained. If the output is empty, the file stays. `--allow-empty` writes both.
 //! - If the file is missing or empty, and there is no member, or no view for 5 s, a shipped
 //!   template writes a valid *placeholder* without members. `--once` writes the placeholder first,
 //!   and with `--timeout 0s` it does nothing else.
@@ -17,7 +18,7 @@ use std::{fs, io};
 use tokio::task::block_in_place;
 
 use super::disk;
-use super::selection::Selection;
+use super::selection::{Members, Selection};
 use super::template::Template;
 use crate::failure::Failure;
 use crate::runner::Command;
@@ -41,6 +42,8 @@ pub(super) struct RenderedFile {
     validator: Option<Command>,
     /// The last contents that were rendered, written and validated.
     last_good: Option<String>,
+    /// The members in those contents.
+    listed: Option<Members>,
     problem: Condition,
 }
 
@@ -67,7 +70,20 @@ impl RenderedFile {
         })?;
         let path = path.to_owned();
         let problem = Condition::default();
-        Ok(RenderedFile { template, path, allow_empty, validator, last_good: None, problem })
+        Ok(RenderedFile {
+            template,
+            path,
+            allow_empty,
+            validator,
+            last_good: None,
+            listed: None,
+            problem,
+        })
+    }
+
+    /// The members that this process has last written.
+    pub(super) fn listed(&self) -> Option<&Members> {
+        self.listed.as_ref()
     }
 
     /// Whether the file has more than a placeholder.
@@ -85,15 +101,16 @@ impl RenderedFile {
 
     pub(super) async fn update(&mut self, selection: &Selection) -> Update {
         let path = self.path.display().to_string();
-        let count = selection.members.len();
-        if count == 0 && !self.allow_empty {
+        let Some(members) = self.members_for(selection) else {
             self.problem.report(format!(
                 "{path} is left as it is, because no member is selected; --allow-empty would write it"
             ));
             return Update::Withheld;
-        }
-        match self.write(selection).await {
+        };
+        let count = members.len();
+        match self.write(&members).await {
             Ok(is_changed) => {
+                self.listed = Some(members);
                 if is_changed {
                     say(&format!("wrote {path} with {}", plural(count as u64, "member")));
                 }
@@ -105,6 +122,19 @@ impl RenderedFile {
                 Update::Failed
             }
         }
+    }
+
+    /// The members that the file must list. `None` if it stays as it is.
+    fn members_for(&self, selection: &Selection) -> Option<Members> {
+        if !selection.members.is_empty() || self.allow_empty {
+            return Some(selection.members.clone());
+        }
+        let Some(listed) = &self.listed else {
+            return selection.are_all_withdrawn.then(Members::new);
+        };
+        let mut kept = listed.clone();
+        kept.retain(|name, _| !selection.is_withdrawn(name));
+        (kept.is_empty() || kept.len() < listed.len()).then_some(kept)
     }
 
     /// For when no selection can be written. Restores the last good contents. Before there are any,
@@ -129,8 +159,8 @@ impl RenderedFile {
         result == Ok(true)
     }
 
-    async fn write(&mut self, selection: &Selection) -> Result<bool, String> {
-        let text = self.template.render(&selection.members);
+    async fn write(&mut self, members: &Members) -> Result<bool, String> {
+        let text = self.template.render(members);
         let text = text.map_err(|error| format!("the template failed: {error}"))?;
         if text.trim().is_empty() && !self.allow_empty {
             return Err("the template gives no text; --allow-empty would write it".to_owned());

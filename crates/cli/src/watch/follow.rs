@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::alone::{self, KeptPeers};
 use super::ended::{EndedPeers, KeptSelection};
+use super::evicted::Evicted;
 use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
@@ -94,6 +95,7 @@ async fn read_views(
     let mut kept_peers = KeptPeers::default();
     let mut keeping = Condition::default();
     let mut kept_selection: Option<KeptSelection> = None;
+    let mut evicted = Evicted::default();
 
     loop {
         let begun = Instant::now();
@@ -101,6 +103,9 @@ async fn read_views(
         needed.extend(trust.peers().cloned());
         needed.extend(sender.borrow().iter().flat_map(|it| it.selection.members.keys().cloned()));
         let read = read_view(agent, &selector, &mut views, &needed).await;
+        if let Ok(Reading { view, .. }) = &read {
+            evicted.follow(agent, view, &needed).await;
+        }
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
 
         let read = read.and_then(|read| {
@@ -118,7 +123,10 @@ async fn read_views(
                 ));
             }
             trust.check(view, begun).inspect_err(|_| {
-                if let Some(rest) = kept_selection.as_mut().and_then(|it| it.update(ended, view)) {
+                if let Some(mut rest) =
+                    kept_selection.as_mut().and_then(|it| it.update(ended, view))
+                {
+                    selector.explain(&mut rest, evicted.names());
                     sender.send_if_modified(|latest| replace(latest, Arc::new(rest), begun));
                 }
             })?;
@@ -139,7 +147,7 @@ async fn read_views(
                 let exceptions = agent_info
                     .map(|agent_info| fail_open.narrow(&mut selection, &agent_info, begun));
                 let exceptions = exceptions.unwrap_or_default();
-
+                selector.explain(&mut selection, evicted.names());
                 report_addresses(&mut addresses, &selection.without_address);
                 report_exceptions(&mut holding, &mut failing, &exceptions);
                 let selection = Arc::new(selection);

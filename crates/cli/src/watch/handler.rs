@@ -95,7 +95,14 @@ impl Handler {
             (None, Some(_)) => Update::Changed,
         };
         if let Update::Changed | Update::Equal = update {
-            self.current = selection;
+            // After an empty selection, the file may still list members.
+            let listed = self.file.as_ref().and_then(RenderedFile::listed);
+            self.current = selection.map(|selection| match listed {
+                Some(listed) if selection.members.len() != listed.len() => {
+                    Arc::new(Selection { members: listed.clone(), ..Selection::clone(&selection) })
+                }
+                _ => selection,
+            });
             self.is_due |= update == Update::Changed;
         } else {
             self.is_due |= self.file.as_ref().is_some_and(RenderedFile::repair);

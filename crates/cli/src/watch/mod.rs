@@ -13,6 +13,7 @@
 mod alone;
 mod disk;
 mod ended;
+mod evicted;
 mod fail_open;
 mod file;
 mod filters;
@@ -87,7 +88,7 @@ pub(crate) struct Args {
     write: Option<PathBuf>,
 
     /// Writes the file also if no member is selected, or the template gives no text. Default: the
-    /// last file stays
+    /// last file stays, without its evicted and drained members
     #[arg(long, requires = "write")]
     allow_empty: bool,
 

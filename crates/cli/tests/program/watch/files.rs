@@ -1,6 +1,6 @@
 //! When the file is written, and when it is kept.
 
-use headcount_tests::{Agent, eventually, signal, signal_all};
+use headcount_tests::{Agent, eventually, headcount, signal, signal_all};
 use serde_json::json;
 
 use super::{Folder, set_tags};
@@ -145,4 +145,40 @@ fn sighup_reads_the_template_again_and_keeps_the_old_one_after_an_error() {
     folder.wait_for("watch.log", "the old template stays: syntax error");
     set_tags(&a, &json!({"port": "2"}));
     folder.wait_for("list", "new a=2 ");
+}
+
+#[test]
+fn the_last_member_leaves_the_file_when_it_is_drained_or_evicted_and_stays_when_it_leaves() {
+    let folder = Folder::new();
+    folder.write("list.j2", "[{% for member in members %}{{ member.name }}{% endfor %}]");
+    let a = folder.agent(&[]);
+    let flags = format!("{FLAGS} --serving --tag role");
+    let _watcher = folder.watch(&flags, "");
+    let becomes = |text: &str| eventually(text, || folder.read("list") == text);
+    let run = |agent: &Agent, arguments: &[&str]| {
+        let ended = headcount(&[arguments, &["--agent", &agent.http]].concat());
+        assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    };
+    let start = |name: &str| Agent::start(name, &["--seed", &a.gossip, "--tag", "role=api"]);
+
+    let b = start("b");
+    becomes("[b]");
+    run(&b, &["drain"]);
+    becomes("[]");
+    // A watcher that starts now does not know which members the file had.
+    folder.write("other", "[b]");
+    let mut once = folder.watch(&(flags.replace("--write list", "--write other") + " --once"), "");
+    assert_eq!((once.wait(), folder.read("other").as_str()), (Some(0), "[]"));
+    run(&b, &["undrain"]);
+    becomes("[b]");
+    run(&a, &["evict", "b", "--yes"]);
+    becomes("[]");
+
+    let c = start("c");
+    becomes("[c]");
+    let reports = || folder.read("watch.log").matches("no member is selected").count();
+    let before = reports();
+    run(&c, &["leave", "--yes"]);
+    eventually("the file is kept", || reports() > before);
+    assert_eq!(folder.read("list"), "[c]");
 }

@@ -1,9 +1,9 @@
 //! Replaces the contents of a file, and keeps what else belongs to it: links, mounts, owner, mode
 //! and ACL.
 //!
-//! The replacement is atomic, with three exceptions. The file is overwritten in place if it is a
-//! bind mount, has hard links, or is in a directory that `watch` cannot write to. The ACL is
-//! kept only on Linux.
+//! The replacement is atomic, with four exceptions. The file is overwritten in place if it is a
+//! bind mount, has hard links, is in a directory that `watch` cannot write to, or would be closed to
+//! its readers by another owner or group. The ACL is kept only on Linux.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -13,12 +13,20 @@ use std::path::Path;
 use headcount::files::{Draft, open_resolved, resolve};
 use rustix::fs::{Access, access};
 
+const READABLE_BY_ALL: u32 = 0o444;
+
 /// Fails if [`replace`] would.
 pub(super) fn check(path: &Path) -> io::Result<()> {
     let path = resolve(path)?;
-    Draft::new(&path, Draft::SHARED)
-        .map(drop)
-        .or_else(|error| access(&path, Access::WRITE_OK).map_err(|_| error))
+    let may_overwrite = || access(&path, Access::WRITE_OK).is_ok();
+    match Draft::new(&path, Draft::SHARED) {
+        Ok(draft) if keeps_readers(&path, &draft)? => Ok(()),
+        _ if may_overwrite() => Ok(()),
+        Ok(_) => Err(io::Error::other(
+            "this user may neither write to it nor give a new file its owner and group; make this user its owner",
+        )),
+        Err(error) => Err(error),
+    }
 }
 
 /// `None` if there is no file.
@@ -56,16 +64,28 @@ pub(super) fn replace(path: &Path, contents: &[u8]) -> io::Result<bool> {
 
 fn rename_draft(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut draft = Draft::new(path, Draft::SHARED)?;
+    if !keeps_readers(path, &draft)? {
+        return Err(ErrorKind::PermissionDenied.into());
+    }
     if let Ok(old) = fs::metadata(path) {
-        // Only root may choose the owner. Other users can at least keep a group of their own.
-        let _ = fchown(&draft.file, Some(old.uid()), Some(old.gid()))
-            .or_else(|_| fchown(&draft.file, None, Some(old.gid())));
         #[cfg(target_os = "linux")]
         copy_extended_attributes(path, &draft.file);
         draft.file.set_permissions(old.permissions())?;
     }
     draft.file.write_all(contents)?;
     draft.commit().map(drop)
+}
+
+/// Gives the draft the owner and group of the old file, as far as this user may. Returns whether the
+/// readers of that file could read the draft.
+fn keeps_readers(path: &Path, draft: &Draft) -> io::Result<bool> {
+    let Ok(old) = fs::metadata(path) else { return Ok(true) };
+    // Only root may choose the owner. Other users can at least keep a group of their own.
+    let _ = fchown(&draft.file, Some(old.uid()), Some(old.gid()))
+        .or_else(|_| fchown(&draft.file, None, Some(old.gid())));
+    let new = draft.file.metadata()?;
+    Ok((new.uid(), new.gid()) == (old.uid(), old.gid())
+        || old.mode() & READABLE_BY_ALL == READABLE_BY_ALL)
 }
 
 fn overwrite(path: &Path, contents: &[u8]) -> io::Result<()> {

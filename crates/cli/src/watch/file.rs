@@ -64,6 +64,7 @@ impl RenderedFile {
         disk::check(path).map_err(|error| {
             let cause = match error.kind() {
                 io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
+                io::ErrorKind::Other => return invalid(error.to_string()),
                 kind => kind.to_string(),
             };
             invalid(format!("{cause}; name a file in a directory that you may write to"))

@@ -42,6 +42,29 @@ fn a_bind_mount_is_written_and_an_acl_stays() {
 }
 
 #[test]
+fn a_file_that_not_everybody_may_read_keeps_its_owners_or_is_not_written() {
+    let agent = Agent::join("a", &[]);
+    let folder = tempfile::tempdir().expect("a folder");
+    // The user may not be able to reach the program's folder.
+    fs::copy(program(), folder.path().join("headcount")).expect("a copy");
+    let inside = |script: &str| shell(&format!("cd {}; {script}", folder.path().display()));
+    inside("chown 1000 .");
+    let watch = format!("./headcount watch --agent {} --once --template hosts", agent.http);
+    for (before, after) in [
+        ("-o 1000 -g 33 -m 640", "1000:33 640 written"),
+        ("-o 1001 -g 33 -m 640", "1001:33 640 kept"),
+        ("-o 1001 -g 33 -m 644", "1000:1000 644 written"),
+    ] {
+        let outcome = inside(&format!(
+            "install {before} /dev/null api; \
+             setpriv --reuid 1000 --regid 1000 --clear-groups {watch} --write api && end=written || end=kept; \
+             stat --printf \"%u:%g %a $end\" api"
+        ));
+        assert_eq!(outcome.trim(), after);
+    }
+}
+
+#[test]
 fn as_process_1_watch_reaps_orphans() {
     program(); // A build may need the network.
     in_namespace("as_process_1_watch_reaps_orphans", |net| {

@@ -38,11 +38,3 @@ impl Signals {
 pub(crate) fn hangups() -> Result<Signal, Failure> {
     signal(SignalKind::hangup()).map_err(|error| Failure::input("signals", error))
 }
-
-/// SIGCHLD, which says that a child process has ended.
-///
-/// # Errors
-/// The operating system refuses the handler.
-pub(crate) fn child_exits() -> Result<Signal, Failure> {
-    signal(SignalKind::child()).map_err(|error| Failure::input("signals", error))
-}

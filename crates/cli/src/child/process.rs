@@ -31,9 +31,18 @@ impl Process {
 
     /// All processes that have not exited.
     pub(super) fn all() -> impl Iterator<Item = Process> {
+        Process::listed().filter(|process| !process.is_zombie)
+    }
+
+    /// The processes that have exited, and whose parents have not taken their statuses.
+    pub(super) fn zombies() -> impl Iterator<Item = Process> {
+        Process::listed().filter(|process| process.is_zombie)
+    }
+
+    fn listed() -> impl Iterator<Item = Process> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        ids.filter_map(Process::read).filter(|process| !process.is_zombie)
+        ids.filter_map(Process::read)
     }
 
     pub(super) fn read(id: i32) -> Option<Process> {

@@ -49,6 +49,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::groups::check_rule;
 use crate::api::leaders::check_lease;
+use crate::child::reaper::{self, Awaited};
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::log_queue::{self, Format};
@@ -152,7 +153,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     loop {
         supervisor.watch.started(time_since_boot());
         let started = start_guard(order, supervisor.stop_reason, &supervisor.channel).await;
-        let (process, orders) = match started {
+        let (process, orders, _awaited) = match started {
             Ok(guard) => guard,
             Err(error) if order == BEGIN => return Err(Failure::input("watchdog", error)),
             Err(error) => {
@@ -299,17 +300,17 @@ async fn start_guard(
     order: &str,
     stop_reason: Option<&str>,
     channel: &Channel,
-) -> io::Result<(Child, ChildStdin)> {
+) -> io::Result<(Child, ChildStdin, Awaited)> {
     let mut command = Command::new(program()?);
     command.arg("lead-guard").args(std::env::args_os().skip(2));
     command.stdin(Stdio::piped()).stdout(channel.share()?);
     // Signals to the process group of `headcount lead` must not reach the guard.
-    let mut process = command.process_group(0).spawn()?;
+    let (mut process, awaited) = reaper::spawn(|| command.process_group(0).spawn(), Child::id)?;
     let mut orders = process.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
     let lines: String =
         [Some(order), stop_reason].into_iter().flatten().flat_map(|it| [it, "\n"]).collect();
     orders.write_all(lines.as_bytes()).await?;
-    Ok((process, orders))
+    Ok((process, orders, awaited))
 }
 
 /// This program, also after an upgrade has replaced its file.

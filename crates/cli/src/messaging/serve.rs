@@ -115,11 +115,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
                 }
                 Err(failure) => break Err(failure),
             },
-            Some(_) = calls.join_next() => {
-                if calls.is_empty() {
-                    runner::reap_orphans();
-                }
-            }
+            Some(_) = calls.join_next() => {}
             signal = signals.next() => {
                 if stop_by.replace(Instant::now() + STOP_TIME).is_some() {
                     break Ok(());

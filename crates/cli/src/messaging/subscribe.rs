@@ -244,7 +244,6 @@ impl Subscriber {
         if let Err(problem) = command.run(variables, input).await {
             say(&problem);
         }
-        runner::reap_orphans();
         Ok(())
     }
 }

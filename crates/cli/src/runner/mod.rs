@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
-use rustix::process::{WaitOptions, wait};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -254,12 +253,6 @@ pub(crate) fn time_limit(text: &str) -> Result<Duration, String> {
     Some(duration(text)?)
         .filter(|duration| !duration.is_zero())
         .ok_or_else(|| "leaves the command no time; write for example 30s".to_owned())
-}
-
-/// Process 1 of a container inherits the daemons that commands leave behind. This must not be
-/// called while a command runs, because it would take the command's exit status.
-pub(crate) fn reap_orphans() {
-    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
 }
 
 fn can_run(program: &Path) -> bool {

@@ -39,7 +39,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::client::Agent;
 use crate::failure::Failure;
 use crate::filter::Filter;
-use crate::runner::{self, Command, duration, log, time_limit};
+use crate::runner::{Command, duration, log, time_limit};
 use crate::signals::{self, Signals};
 use crate::{input, log_queue, output};
 use file::RenderedFile;
@@ -276,7 +276,6 @@ async fn handle_changes(
     mut schedule: Schedule,
     mut hangups: Signal,
 ) -> Result<(), Failure> {
-    let mut child_exits = signals::child_exits()?;
     // A script may wait for the file to appear. So no placeholder is written while the first view
     // is on its way.
     let mut recheck_at = Instant::now() + RECHECK_INTERVAL;
@@ -284,7 +283,6 @@ async fn handle_changes(
     loop {
         tokio::select! {
             biased;
-            _ = child_exits.recv() => runner::reap_orphans(),
             _ = hangups.recv() => {
                 handler.read_template_again();
                 schedule.changed(Instant::now());

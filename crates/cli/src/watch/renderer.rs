@@ -12,6 +12,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::task::block_in_place;
 
 use super::rendering::Rendering;
+use crate::child::reaper;
 use crate::failure::Failure;
 use crate::output;
 
@@ -26,7 +27,9 @@ pub(super) fn run_limited(rendering: &Rendering) -> Result<String, String> {
     let request = serde_json::to_vec(rendering).map_err(|error| error.to_string())?;
     block_in_place(|| {
         // Where no process can be started, such as without /proc, the file must still be written.
-        let Ok(mut child) = spawn() else { return rendering.run() };
+        let Ok((mut child, _awaited)) = reaper::spawn(spawn, |child| Some(child.id())) else {
+            return rendering.run();
+        };
         let reply = exchange(&mut child, &request);
         // If the dynamic loader was run as a command, /proc/self/exe is the loader.
         if child.wait().is_ok_and(|status| status.code() == Some(NOT_FOUND_CODE)) {

@@ -81,6 +81,36 @@ fn as_process_1_watch_reaps_orphans() {
 }
 
 #[test]
+fn as_process_1_an_agent_and_lead_reap_orphans_and_get_the_statuses_of_their_commands() {
+    program(); // A build may need the network.
+    let test = "as_process_1_an_agent_and_lead_reap_orphans_and_get_the_statuses_of_their_commands";
+    in_namespace(test, |net| {
+        net.empty_run_directory();
+        let voter = ["--voter", "a", "--arbiter", "/run/arbiter"];
+        let agent = Agent::start_with("a", &[], &voter);
+        // The orphan ends while the command still runs.
+        let script = "(sh -c 'sleep 0.1; echo $$ >/run/orphan' &); sleep 0.5; exit 7";
+        let seeds = ["agent", "--bind", "127.0.0.1:0", "--http", ":0", "--socket", "off"];
+        let lead = ["lead", "--agent", &agent.http, "--group", "g", "--state", "/run/lead"];
+        for (arguments, flag) in [(&seeds[..], "--seed-command"), (&lead[..], "--check")] {
+            let mut command = Command::new("unshare");
+            command.args(["--pid", "--fork", "--kill-child", "--mount-proc"]).arg(program());
+            let log = fs::File::create("/run/log").expect("a file");
+            let unshare = Running::start(command.args(arguments).args([flag, script]).stderr(log));
+            let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+            eventually("it has the status", || read("/run/log").contains("exit status 7"));
+
+            eventually("the orphan ends", || read("/run/orphan").ends_with('\n'));
+            let first = shell(&format!("pgrep -P {}", unshare.0.id()));
+            let orphan = format!("/proc/{}/root/proc/{}", first.trim(), read("/run/orphan").trim());
+            eventually("it is reaped", || fs::exists(&orphan).is_ok_and(|exists| !exists));
+            drop(unshare);
+            fs::remove_file("/run/orphan").expect("it exists");
+        }
+    });
+}
+
+#[test]
 fn quoted_tags_reach_the_clients_of_both_proxies_unchanged() {
     if !has(&["nginx", "haproxy"]) {
         return;

@@ -20,8 +20,11 @@ pub fn signal_all(name: &str, processes: &[u32]) -> bool {
         "HUP" => Signal::HUP,
         "INT" => Signal::INT,
         "KILL" => Signal::KILL,
+        "QUIT" => Signal::QUIT,
         "STOP" => Signal::STOP,
         "TERM" => Signal::TERM,
+        "USR1" => Signal::USR1,
+        "USR2" => Signal::USR2,
         _ => panic!("unknown signal {name}"),
     };
     let sent = processes.iter().filter(|it| kill_process(pid(**it), signal).is_ok()).count();

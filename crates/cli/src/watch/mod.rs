@@ -194,7 +194,7 @@ impl Args {
     }
 }
 
-/// Handles changes until SIGINT or SIGTERM, or one selection with `--once`.
+/// Handles changes until a signal stops it, or one selection with `--once`.
 ///
 /// # Errors
 /// The flags, the template, the file or the command cannot be used, or `--once` has not succeeded.
@@ -210,8 +210,10 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let has_earlier_file = file.as_ref().is_some_and(RenderedFile::has_contents);
     let handler = Handler::new(file, command, args.format);
 
-    let mut signals = Signals::listen()?;
-    let hangups = signals::hangups()?;
+    let (mut signals, hangups) = match args.once {
+        true => (Signals::listen()?, None),
+        false => (Signals::listen_except_hangup()?, Some(signals::hangups()?)),
+    };
     log_queue::start(log_queue::Format::Text)?;
 
     let selector = Selector {
@@ -222,9 +224,9 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     };
     let selections = follow::start(args.agent, selector, handler.handled_names(), has_earlier_file);
     // In a task of its own, so that a blocked standard output or disk cannot delay the exit.
-    let mut work = match args.once {
-        true => tokio::spawn(handle_once(selections, handler, args.timeout)),
-        false => {
+    let mut work = match hangups {
+        None => tokio::spawn(handle_once(selections, handler, args.timeout)),
+        Some(hangups) => {
             tokio::spawn(handle_changes(selections, handler, Schedule::new(args.coalesce), hangups))
         }
     };

@@ -34,7 +34,8 @@ fn the_guard_demotes_the_service_of_a_killed_program() {
     let mut candidate = voter.candidate();
     leads(&voter);
     // As systemd does with all processes of a unit.
-    assert!(signal("TERM", guard(&candidate).expect("it has a guard")));
+    let guard = guard(&candidate).expect("it has a guard");
+    ["TERM", "QUIT", "USR1", "USR2"].iter().for_each(|name| assert!(signal(name, guard)));
     candidate.kill();
     eventually("the guard demotes it", || voter.written("log").ends_with("\ndemoted\n"));
     eventually("the guard gives the seat back", || voter.token().is_none());

@@ -77,6 +77,13 @@ impl<F: FnMut(&[u8])> Filter<F> {
         }
     }
 
+    /// Passes on the word that is held back. The rest of a ticket that it begins is still replaced.
+    pub(super) fn flush(&mut self) {
+        if !self.held.is_empty() {
+            (self.pass_on)(&std::mem::take(&mut self.held));
+        }
+    }
+
     fn step(&mut self, byte: u8, out: &mut Vec<u8>) -> State {
         let next = match self.state {
             State::Ticket if is_payload(byte) => return State::Ticket,
@@ -106,8 +113,6 @@ impl<F: FnMut(&[u8])> Filter<F> {
 
 impl<F: FnMut(&[u8])> Drop for Filter<F> {
     fn drop(&mut self) {
-        if !self.held.is_empty() {
-            (self.pass_on)(&self.held);
-        }
+        self.flush();
     }
 }

@@ -10,7 +10,7 @@
 //! encryption. Keys have 24 bytes, and values have 100 bytes. A run changes 20 keys and lets 5
 //! nodes join. Byte counts include all headers, at an MTU of 1,500. Use an idle machine.
 //!
-//! The results in `docs/measurements/chitchat.md` have these causes:
+//! The differences have these causes:
 //!
 //! - When idle, chitchat sends a digest of all nodes, which V1 compresses. Headcount sends a single
 //!   hash.

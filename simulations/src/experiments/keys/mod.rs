@@ -1,5 +1,5 @@
 //! Measures how the keys of members spread, beside the targets. Each [`KeysMeasurement`] is one row
-//! of the table that `headcount-lab keys` prints. `docs/measurements/keys.md` has the results.
+//! of the table that `headcount-lab keys` prints.
 //!
 //! Keys have 24 bytes, and values have 100 bytes.
 //!

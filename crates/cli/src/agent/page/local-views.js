@@ -1,6 +1,8 @@
 // The matrix of a local cluster. A node can ask only the members that it reaches, but `headcount local` knows the views
 // of all its nodes, on every side of a partition.
 
+import { count } from "./words.js";
+
 /**
  * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null}} LocalNode
  * @typedef {{name: string, status: string | null}} Seen
@@ -11,6 +13,25 @@
  * @typedef {{reports: Report[], silent: string[], at: number, summary?: string, isComplete?: boolean}} Links
  *   The answer to `GET /v1/links`. If it `isComplete`, it has the present views of all sides of the network.
  */
+
+/**
+ * Whether the views agree. `views.summary` covers only the cluster's own running nodes.
+ * @param {Cluster} cluster
+ * @param {number} outsiders The number of live members that joined from outside.
+ */
+function summaryOf({ nodes, views }, outsiders) {
+  const running = nodes.filter(({ state }) => state === "running");
+  if (views.verdict === "converged") {
+    const sides = new Set(nodes.filter(({ state }) => state !== "left").map(({ side }) => side));
+    return sides.size > 1 ? `${views.summary} on this side of the partition` : views.summary;
+  }
+  if (outsiders === 0) return views.summary;
+  const uncounted = `; not counted: ${count(outsiders, "member")} that joined from outside`;
+  if (views.verdict !== "unknown") return views.summary + uncounted;
+  // Members that joined from outside are on side 0.
+  if (running.every(({ side }) => side === 0)) return views.summary;
+  return `1 view among ${count(running.length, "node")}: still converging, the network was cut${uncounted}`;
+}
 
 /**
  * A function that puts the views of the cluster's own nodes into the links. The measurements, and the rows of members
@@ -41,10 +62,15 @@ export const withLocalViews =
     const isOutside = (/** @type {string} */ name) => !viewIds.has(name) && live.has(name);
     const outside = links?.reports.filter(({ node }) => isOutside(node)) ?? [];
     const stopped = nodes.filter(({ name, state }) => state !== "running" && live.has(name));
-    // Only the observed node can ask the members that joined from outside.
-    const isComplete = views.verdict !== "unknown" || outside.length === 0;
+    // Only the observed node can ask the members that joined from outside. Its summary is some seconds old, so it
+    // counts only while the cluster's own nodes show no fault and no change.
+    const isUnchanged =
+      stopped.length === 0 &&
+      nodes.every(({ side }) => side === 0) &&
+      links?.reports.every(({ node, view_id }) => !viewIds.has(node) || viewIds.get(node) === view_id);
+    const isComplete = views.verdict !== "unknown" || outside.length === 0 || !isUnchanged;
     return {
-      summary: isComplete ? views.summary : links?.summary,
+      summary: isComplete ? summaryOf({ nodes, views }, [...live].filter(isOutside).length) : links?.summary,
       isComplete,
       reports: [...own, ...outside],
       silent: [...stopped.map(({ name }) => name), ...(links?.silent.filter(isOutside) ?? [])],

@@ -131,9 +131,20 @@ function receive(next) {
   draw();
 }
 
+/** Members that joined from outside count too: they cannot be selected, so they are the other side of a partition. */
+function isEverybodySelected() {
+  const nodes = cluster?.nodes.filter(({ state }) => state !== "left") ?? [];
+  const live = cluster?.views.members.filter(({ status }) => status === "alive" || status === "suspect") ?? [];
+  return [...nodes, ...live].every(({ name }) => selected.has(name));
+}
+
 /** @param {string} path */
 async function act(path) {
   const nodes = ACTIONS.some((action) => action.path === path) ? [...selected] : [];
+  if (path === "partition" && isEverybodySelected()) {
+    note = { text: "A partition needs two sides. Select fewer nodes.", isError: true };
+    return draw();
+  }
   if (ENDING.includes(path)) chooseView(nodes);
   try {
     const request = { method: "POST", body: JSON.stringify({ nodes }), signal: AbortSignal.timeout(30_000) };

@@ -15,6 +15,8 @@ const SETTLE = 150;
 const EVENTS_MAX = 200;
 /** A process that was killed has this long to restart. The page then shows only the restart. */
 const RESTART_GRACE = 1_000;
+/** A browser opens six connections to a server for all its tabs together, and each event stream occupies one. */
+const STREAMS_MAX = 3;
 
 /** The failures that wait for a restart, by member. */
 const held = new Map();
@@ -26,6 +28,10 @@ const inOrder = (a, b) => collator.compare(a.zone, b.zone) || collator.compare(a
 let base = "";
 /** The `base` of the view that the page shows. */
 let shownBase = null;
+/** @type {EventSource | null} Null while other tabs have all the streams. */
+let source = null;
+/** @type {number | null} Since when this tab has had no stream. The views supply the events of that time. */
+let gapStart = null;
 
 async function get(path, timeout) {
   const answer = await fetch(base + path, { signal: AbortSignal.timeout(timeout), cache: "no-store" });
@@ -37,7 +43,12 @@ async function get(path, timeout) {
 function receive(view) {
   for (const [index, member] of view.members.entries()) member.words = view.words[index];
   view.members.sort(inOrder);
-  const events = shownBase === base ? state.events : past(view).slice(0, EVENTS_MAX);
+  if (shownBase !== base) gapStart = 0;
+  const events =
+    gapStart === null
+      ? state.events
+      : [...past(view, gapStart), ...state.events.filter(({ at }) => at <= gapStart)].slice(0, EVENTS_MAX);
+  if (source) gapStart = null;
   shownBase = base;
   set({ view, events, at: Date.now(), lost: false });
 }
@@ -77,7 +88,7 @@ async function ask() {
   asking = false;
   // Large views take longer, and are requested less often.
   const settle = SETTLE + 5 * (performance.now() - started);
-  const busy = state.lost || Date.now() - state.events[0]?.at < BUSY;
+  const busy = state.lost || !source || Date.now() - state.events[0]?.at < BUSY;
   refresh(changed ? settle : busy ? Math.max(settle, 1_000) : VIEW_EVERY);
 }
 
@@ -107,10 +118,34 @@ function showOrHold(event, reason) {
 /** The clock of this browser less that of the agent, in milliseconds. */
 let ahead = 0;
 
-let source;
+/** Tabs announce here when they come into use and when they close. The most recently used tabs get the streams. */
+const tabs = new BroadcastChannel("tabs");
+const tabId = Math.random();
+let usedAt = 0;
+/** @type {Set<number>} The open tabs that were used after this one. */
+const newerTabs = new Set();
+
+/** Opens or closes the stream if this tab has gained or lost its right to one. */
+function shareStreams() {
+  const mayListen = newerTabs.size < STREAMS_MAX;
+  if (mayListen !== Boolean(source)) listen();
+}
+
+function claimStream() {
+  // The fraction orders tabs that open in the same millisecond.
+  usedAt = Date.now() + tabId;
+  newerTabs.clear();
+  tabs.postMessage({ id: tabId, at: usedAt });
+  shareStreams();
+}
 
 function listen() {
   source?.close();
+  if (newerTabs.size >= STREAMS_MAX) {
+    source = null;
+    gapStart ??= Date.now();
+    return refresh(0);
+  }
   source = new EventSource(`${base}/v1/events?failed_within=0s`);
   source.addEventListener("snapshot", ({ data }) => {
     const { missed, at_ms } = JSON.parse(data);
@@ -199,7 +234,14 @@ export function followNode(path) {
 
 /** Starts to follow the agent. `matrix` is the element that needs the links. */
 export function follow(matrix) {
-  listen();
+  tabs.addEventListener("message", ({ data: { id, at } }) => {
+    if (at > usedAt) newerTabs.add(id);
+    else newerTabs.delete(id);
+    shareStreams();
+  });
+  addEventListener("pagehide", () => tabs.postMessage({ id: tabId, at: 0 }));
+  addEventListener("focus", claimStream);
+  claimStream();
   refresh(0);
   setInterval(askMore, 1_000);
   new IntersectionObserver((entries) => {
@@ -207,6 +249,8 @@ export function follow(matrix) {
     askMore();
   }).observe(matrix);
   document.addEventListener("visibilitychange", () => {
-    if (!document.hidden) refresh(0);
+    if (document.hidden) return;
+    claimStream();
+    refresh(0);
   });
 }

@@ -14,7 +14,7 @@ const NAMES_MAX = 6;
 function lead(member) {
   const { name, status, unreachable_from, namesake } = member;
   const { reason, accusers, conditions } = member.words;
-  const start = time(state.at - member.since_s * 1_000);
+  const start = time(member.start);
   const parts =
     status === "left"
       ? ["Left ", since(member), " ago, at ", start]

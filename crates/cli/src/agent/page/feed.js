@@ -5,6 +5,7 @@ import { member, set, state } from "./store.js";
 
 /** Longest interval between two requests for the view, which also prove that the agent answers. */
 const VIEW_EVERY = 4_000;
+const VIEW_TIMEOUT_MS = 3_000;
 const LINKS_EVERY = 10_000;
 /** The same while there are no links, or none since the latest event. */
 const OLD_LINKS_EVERY = 3_000;
@@ -40,8 +41,27 @@ async function get(path, timeout) {
   return body;
 }
 
+/**
+ * When a member got its status, in Unix milliseconds. A slow answer makes that seem later, and the age would fall, so
+ * the estimate of the previous view stays if it is earlier.
+ * @typedef {{status: string, generation: number, incarnation: number, since_s: number, start?: number}} Timed
+ * @param {Timed} member
+ * @param {Timed | undefined} before
+ * @param {number} now
+ */
+function startOf(member, before, now) {
+  const start = Math.round(now - member.since_s * 1_000);
+  const isSame = ["status", "generation", "incarnation"].every((field) => before?.[field] === member[field]);
+  return isSame && start - before.start < VIEW_TIMEOUT_MS ? Math.min(start, before.start) : start;
+}
+
 function receive(view) {
-  for (const [index, member] of view.members.entries()) member.words = view.words[index];
+  const now = Date.now();
+  const before = new Map(shownBase === base ? state.view.members.map((member) => [member.name, member]) : []);
+  for (const [index, member] of view.members.entries()) {
+    member.words = view.words[index];
+    member.start = startOf(member, before.get(member.name), now);
+  }
   view.members.sort(inOrder);
   if (shownBase !== base) gapStart = 0;
   const events =
@@ -50,7 +70,7 @@ function receive(view) {
       : [...past(view, gapStart), ...state.events.filter(({ at }) => at <= gapStart)].slice(0, EVENTS_MAX);
   if (source) gapStart = null;
   shownBase = base;
-  set({ view, events, at: Date.now(), lost: false });
+  set({ view, events, at: now, now, lost: false });
 }
 
 let timer;
@@ -78,7 +98,7 @@ async function ask() {
   const started = performance.now();
   const asked = base;
   try {
-    const view = await get("/page/view", 3_000);
+    const view = await get("/page/view", VIEW_TIMEOUT_MS);
     // However many members die in a row, the view waits only once.
     const waits = held.size > 0 && Date.now() - state.at <= VIEW_EVERY + RESTART_GRACE;
     if (asked === base && !waits) receive(view);

@@ -131,8 +131,9 @@ function draw() {
 function tick() {
   drawVerdict();
   if (isStale()) return;
+  state.now = Date.now();
   for (const element of document.querySelectorAll("[data-since]")) {
-    patch(element, duration((Date.now() - element.dataset.since) / 1_000));
+    patch(element, duration((state.now - element.dataset.since) / 1_000));
   }
 }
 

@@ -1,10 +1,12 @@
 // The state of the page. Every change draws the page once, in the next animation frame.
 
 export const state = {
-  /** The latest `/page/view`. Its members are sorted by zone and name, and each has its `words`. */
+  /** The latest `/page/view`. Its members are sorted by zone and name, and each has its `words` and `start`. */
   view: null,
   /** When `view` was received, in Unix milliseconds. */
   at: 0,
+  /** The time up to which ages are counted, in Unix milliseconds. It stands still while `view` is not current. */
+  now: 0,
   /** Whether the agent did not answer the latest request. */
   lost: false,
   /** The latest `/v1/links`. */

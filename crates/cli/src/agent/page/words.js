@@ -99,11 +99,10 @@ export function sentence(text) {
 }
 
 /** How long a member has had its status. The page keeps the text up to date. */
-export function since({ since_s }) {
-  const start = Math.round(state.at / 1_000 - since_s) * 1_000;
+export function since({ start }) {
   return h(
     "time",
     { datetime: new Date(start).toISOString(), "data-since": start },
-    duration((state.at - start) / 1_000),
+    duration((state.now - start) / 1_000),
   );
 }

@@ -23,6 +23,9 @@ const searchable = (member) => {
     .toLowerCase();
 };
 
+/** A name in lower case and without leading zeros, so that `n5` means `n05`, as at the prompt of a local cluster. */
+const normalized = (/** @type {string} */ name) => name.toLowerCase().replace(/(?<!\d)0+(?=\d)/g, "");
+
 /** The columns: title, class and content. */
 const COLUMNS = [
   ["Name", "name", ({ name }) => [memberLink(name), name === state.view.node && h("small", null, " this node")]],
@@ -48,15 +51,19 @@ const COLUMNS = [
 export function memberList() {
   const { view, filter } = state;
   const words = filter.toLowerCase().split(/\s+/);
+  const named =
+    view.members.find(({ name }) => name === filter) ??
+    view.members.find(({ name }) => normalized(name) === normalized(filter));
   const found = view.members.filter((member) => {
     const text = searchable(member);
-    return words.every((word) => text.includes(word));
+    return member === named || words.every((word) => text.includes(word));
   });
   const age = (member) => (["failed", "left"].includes(member.words.look) ? member.since_s : 0);
   found.sort((a, b) => age(a) - age(b));
   const older = new Set(found.filter((member) => member.words.look === "failed").slice(FAILURES_ON_TOP));
   const rank = (member) => (older.has(member) ? RANK.length : RANK.indexOf(member.words.look));
-  const shown = found.sort((a, b) => rank(a) - rank(b)).slice(0, ROWS_MAX);
+  // Enter opens the first row.
+  const shown = found.sort((a, b) => (b === named) - (a === named) || rank(a) - rank(b)).slice(0, ROWS_MAX);
   const used = {
     zone: view.members.some(({ zone }) => zone),
     tags: view.members.some(({ tags }) => Object.keys(tags).length),

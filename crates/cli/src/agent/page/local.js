@@ -44,6 +44,8 @@ let wanted = new URLSearchParams(location.search).get("node");
 let shown;
 /** Counts the answers to actions, so that a slower poll does not undo one. */
 let answers = 0;
+/** Whether an action waits for its answer. */
+let isActing = false;
 
 const panel = h("aside", { id: "local", "aria-label": "Local cluster" });
 const chooser = h("select", { id: "seen-from" });
@@ -77,9 +79,11 @@ function nodeButton({ name, state, address }) {
  * @param {{path: string, label: string, hint: string}} action
  * @param {boolean} applies
  */
-const actionButton = ({ path, label, hint }, applies) =>
+function actionButton({ path, label, hint }, applies) {
   // A button that is `disabled` would lose the focus.
-  h("button", { key: path, type: "button", "data-action": path, "aria-disabled": `${!applies}`, title: hint }, label);
+  const disabled = `${!applies || isActing}`;
+  return h("button", { key: path, type: "button", "data-action": path, "aria-disabled": disabled, title: hint }, label);
+}
 
 function draw() {
   if (!cluster) return;
@@ -146,6 +150,8 @@ async function act(path) {
     return draw();
   }
   if (ENDING.includes(path)) chooseView(nodes);
+  isActing = true;
+  draw();
   try {
     const request = { method: "POST", body: JSON.stringify({ nodes }), signal: AbortSignal.timeout(30_000) };
     const answer = await fetch(`/local/${path}`, request);
@@ -154,12 +160,14 @@ async function act(path) {
       note = { text: `${capitalised(body.message)}.`, isError: false };
       answers += 1;
       selected.clear();
-      return receive(body);
+      receive(body);
+    } else {
+      note = { text: [body.error.message, body.error.remedy].filter(Boolean).join("; "), isError: true };
     }
-    note = { text: [body.error.message, body.error.remedy].filter(Boolean).join("; "), isError: true };
   } catch {
     note = { text: "The local cluster does not answer.", isError: true };
   }
+  isActing = false;
   draw();
 }
 
@@ -186,11 +194,12 @@ async function poll() {
   setTimeout(poll, 400 + 10 * (cluster?.nodes.length ?? 0));
 }
 
-panel.addEventListener("click", (/** @type {MouseEvent} */ { target }) => {
+panel.addEventListener("click", (/** @type {MouseEvent} */ { target, detail: clicks }) => {
   const button = target instanceof Element ? target.closest("button") : null;
   const { node, action } = button?.dataset ?? {};
   if (node) toggle(node);
-  else if (action && button?.ariaDisabled !== "true") act(action);
+  // The answer can arrive between the two clicks of a double click.
+  else if (action && clicks <= 1 && button?.ariaDisabled !== "true") act(action);
 });
 chooser.addEventListener("change", () => {
   wanted = chooser.value;

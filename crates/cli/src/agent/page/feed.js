@@ -97,8 +97,10 @@ async function ask() {
   due = Infinity;
   const started = performance.now();
   const asked = base;
+  let tookMs = 0;
   try {
     const view = await get("/page/view", VIEW_TIMEOUT_MS);
+    tookMs = performance.now() - started;
     // However many members die in a row, the view waits only once.
     const waits = held.size > 0 && Date.now() - state.at <= VIEW_EVERY + RESTART_GRACE;
     if (asked === base && !waits) receive(view);
@@ -106,8 +108,8 @@ async function ask() {
     if (asked === base) set({ lost: true });
   }
   asking = false;
-  // Large views take longer, and are requested less often.
-  const settle = SETTLE + 5 * (performance.now() - started);
+  // Large views take longer, and are requested less often, but often enough to stay current.
+  const settle = Math.min(SETTLE + 5 * tookMs, VIEW_EVERY);
   const busy = state.lost || !source || Date.now() - state.events[0]?.at < BUSY;
   refresh(changed ? settle : busy ? Math.max(settle, 1_000) : VIEW_EVERY);
 }

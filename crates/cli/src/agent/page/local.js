@@ -38,7 +38,7 @@ let cluster = null;
 /** @type {Set<string>} */
 const selected = new Set();
 let note = { text: HINT, isError: false };
-/** The node whose view the reader has chosen. */
+/** The node whose view the reader has chosen, or to which the page has moved. */
 let wanted = new URLSearchParams(location.search).get("node");
 /** @type {string | undefined} The node whose view the page shows. */
 let shown;
@@ -49,17 +49,32 @@ let isActing = false;
 
 const panel = h("aside", { id: "local", "aria-label": "Local cluster" });
 const chooser = h("select", { id: "seen-from" });
+/** Says why the page has moved to another node. */
+const moveNote = h("small", { id: "move-note", "aria-live": "polite" });
 
 /** @param {LocalNode} node */
 const hasView = ({ state }) => state === "running" || state === "paused";
 
 /**
- * Shows the view of the chosen node, or that of the first running one while the chosen one has none.
+ * @param {string} name
+ * @param {string} reason Empty if the reader has chosen the node.
+ */
+function want(name, reason) {
+  wanted = name;
+  history.replaceState(null, "", `?node=${name}${location.hash}`);
+  patch(moveNote, reason);
+}
+
+/**
+ * Shows the view of the chosen node. If that has none, the page moves to the first running node and stays there: a
+ * restarted node knows nothing of its own failure.
  * @param {string[]} ending Nodes that are about to stop.
  */
 function chooseView(ending = []) {
   const nodes = cluster?.nodes.filter((node) => hasView(node) && !ending.includes(node.name)) ?? [];
   const node = nodes.find(({ name }) => name === wanted) ?? nodes.find(({ state }) => state === "running") ?? nodes[0];
+  if (node && wanted && node.name !== wanted) want(node.name, `moved here because ${wanted} was not running`);
+  wanted ??= node?.name ?? null;
   if (node && node.name !== shown) followNode(`/local/nodes/${node.name}`);
   shown = node?.name;
 }
@@ -202,10 +217,9 @@ panel.addEventListener("click", (/** @type {MouseEvent} */ { target, detail: cli
   else if (action && clicks <= 1 && button?.ariaDisabled !== "true") act(action);
 });
 chooser.addEventListener("change", () => {
-  wanted = chooser.value;
-  history.replaceState(null, "", `?node=${wanted}${location.hash}`);
+  want(chooser.value, "");
   chooseView();
 });
 document.body.prepend(panel);
-$("observer")?.after(h("label", { id: "chooser" }, "seen from ", chooser));
+$("observer")?.after(h("label", { id: "chooser" }, "seen from ", chooser, " ", moveNote));
 poll();

@@ -31,6 +31,9 @@ const TONES = { running: "alive", paused: "frozen", powered_off: "failed", kille
 /** More nodes get small buttons, so that every side of a partition stays in sight. */
 const ROOMY_MAX = 16;
 
+/** @type {Record<string, number>} */
+const STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
+
 const HINT = "Select nodes, then choose what happens to them.";
 
 /** @type {Cluster | null} */
@@ -46,6 +49,8 @@ let shown;
 let answers = 0;
 /** Whether an action waits for its answer. */
 let isActing = false;
+/** @type {string | undefined} The node that the tab key reaches. The arrow keys move on from there. */
+let reached;
 
 const panel = h("aside", { id: "local", "aria-label": "Local cluster" });
 const chooser = h("select", { id: "seen-from" });
@@ -81,9 +86,10 @@ function chooseView(ending = []) {
 
 /** @param {LocalNode} node */
 function nodeButton({ name, state, address }) {
+  const attributes = { key: name, type: "button", class: "node", "data-node": name, title: address };
   return h(
     "button",
-    { key: name, type: "button", class: "node", "data-node": name, "aria-pressed": `${selected.has(name)}`, title: address },
+    { ...attributes, "aria-pressed": `${selected.has(name)}`, tabindex: name === reached ? 0 : -1 },
     h("b", { class: `sign ${TONES[state]}` }, name),
     " ",
     h("small", { class: state === "running" && "usual" }, state.replace("_", " ")),
@@ -103,6 +109,7 @@ function actionButton({ path, label, hint }, applies) {
 function draw() {
   if (!cluster) return;
   const { nodes } = cluster;
+  if (!nodes.some(({ name }) => name === reached)) reached = nodes[0]?.name;
   const sides = [...new Set(nodes.map(({ side }) => side))].sort((a, b) => a - b);
   const isSplit = sides.some((side) => side !== 0);
   const chosen = nodes.filter(({ name }) => selected.has(name));
@@ -188,6 +195,7 @@ async function act(path) {
 
 /** @param {string} name */
 function toggle(name) {
+  reached = name;
   if (!selected.delete(name)) selected.add(name);
   const names = selected.size > 6 ? `${selected.size} nodes` : list([...selected].sort());
   note = { text: selected.size > 0 ? `Choose what happens to ${names}.` : HINT, isError: false };
@@ -216,6 +224,19 @@ panel.addEventListener("click", (/** @type {MouseEvent} */ { target, detail: cli
   // The answer can arrive between the two clicks of a double click.
   else if (action && clicks <= 1 && button?.ariaDisabled !== "true") act(action);
 });
+panel.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => {
+  const buttons = [...panel.querySelectorAll(".node")];
+  const [index, step] = [buttons.indexOf(event.target), STEPS[event.key]];
+  if (index < 0 || !step || event.altKey || event.metaKey) return;
+  event.preventDefault();
+  const next = buttons.at((index + step) % buttons.length);
+  reached = next.dataset.node;
+  next.focus();
+  draw();
+});
+new ResizeObserver(() => {
+  document.documentElement.style.setProperty("--local-height", `${panel.offsetHeight}px`);
+}).observe(panel);
 chooser.addEventListener("change", () => {
   want(chooser.value, "");
   chooseView();

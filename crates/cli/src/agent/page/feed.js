@@ -2,6 +2,7 @@
 
 import { TONES, past } from "./events.js";
 import { member, set, state } from "./store.js";
+import { withAgentFlag } from "./words.js";
 
 /** Longest interval between two requests for the view, which also prove that the agent answers. */
 const VIEW_EVERY = 4_000;
@@ -63,6 +64,7 @@ function receive(view) {
     member.start = startOf(member, before.get(member.name), now);
   }
   view.members.sort(inOrder);
+  for (const problem of view.problems) problem.text = withAgentFlag(problem.text);
   if (shownBase !== base) gapStart = 0;
   const events =
     gapStart === null

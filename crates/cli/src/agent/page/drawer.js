@@ -3,7 +3,7 @@
 import { $, h, patch } from "./dom.js";
 import { logItem } from "./events.js";
 import { quality } from "./ring.js";
-import { contactsOf, member as find, set, state } from "./store.js";
+import { areOutdated, contactsOf, isStale, member as find, set, state } from "./store.js";
 import { STATUS, capitalised, count, lookOfLink, milliseconds, servingOf, statusOf } from "./words.js";
 import { addressed, memberLink, memberLinks, percent, sentence, since, time } from "./words.js";
 
@@ -38,9 +38,9 @@ function advice(name, words) {
   return items.length > 0 && h("div", { class: `advice ${tone}` }, h("h3", null, "What to do"), items);
 }
 
-/** What the other members say of this one, as pairs of a name and a link. Empty if they were not asked. */
+/** What the other members say of this one, as pairs of a name and a link. Empty without current answers. */
 const linksTo = (name) =>
-  (state.links?.reports ?? []).flatMap(({ node, links }) =>
+  (areOutdated(state.links) ? [] : (state.links?.reports ?? [])).flatMap(({ node, links }) =>
     links.filter((link) => link.name === name).map((link) => [node, link]),
   );
 
@@ -135,12 +135,14 @@ export function drawDrawer() {
   const member = find(selected);
   const changed = drawer.dataset.member !== selected;
   drawer.dataset.member = selected;
-  const sign = member && h("b", { class: `sign ${member.words.look}` }, statusOf(member));
+  // In a narrow window the drawer covers the verdict.
+  const stale = isStale() && h("p", { class: "stale" }, "The node does not answer. At ", time(state.at), " it said:");
+  const sign = member && !stale && h("b", { class: `sign ${member.words.look}` }, statusOf(member));
   patch($("drawer-title"), h("span", null, selected), sign);
   const parts = member
     ? [lead(member), advice(selected, member.words), SECTIONS.map((section) => section(member))]
     : [h("p", { class: "lead" }, `No member is called ${selected}.`), advice(selected)];
-  patch($("drawer-body"), parts);
+  patch($("drawer-body"), stale, parts);
   if (!drawer.open) {
     // Beside the page if there is room, and above it otherwise.
     if (matchMedia("(min-width: 84rem)").matches) drawer.show();

@@ -1,7 +1,7 @@
 // Follows the agent: events as they happen, and documents at intervals.
 
 import { TONES, past } from "./events.js";
-import { member, set, state } from "./store.js";
+import { areOutdated, member, set, state } from "./store.js";
 import { withAgentFlag } from "./words.js";
 
 /** Longest interval between two requests for the view, which also prove that the agent answers. */
@@ -207,7 +207,7 @@ export function amendLinks(amend) {
 
 async function askLinks() {
   const wanted = linksVisible || state.selected;
-  const old = !links || links.at < state.events[0]?.at;
+  const old = !links || links.at < state.events[0]?.at || areOutdated(links);
   const every = old ? OLD_LINKS_EVERY : LINKS_EVERY;
   if (document.hidden || !wanted || Date.now() - linksAt < every) return;
   linksAt = Date.now();

@@ -35,6 +35,7 @@ const ROOMY_MAX = 16;
 const STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
 
 const HINT = "Select nodes, then choose what happens to them.";
+const NO_ANSWER = { text: "The local cluster does not answer.", isError: true };
 
 /** @type {Cluster | null} */
 let cluster = null;
@@ -49,6 +50,8 @@ let shown;
 let answers = 0;
 /** Whether an action waits for its answer. */
 let isActing = false;
+/** Whether the latest poll got no answer. */
+let isLost = false;
 /** @type {string | undefined} The node that the tab key reaches. The arrow keys move on from there. */
 let reached;
 
@@ -90,9 +93,9 @@ function nodeButton({ name, state, address }) {
   return h(
     "button",
     { ...attributes, "aria-pressed": `${selected.has(name)}`, tabindex: name === reached ? 0 : -1 },
-    h("b", { class: `sign ${TONES[state]}` }, name),
+    h("b", { class: `sign ${isLost ? "plain" : TONES[state]}` }, name),
     " ",
-    h("small", { class: state === "running" && "usual" }, state.replace("_", " ")),
+    h("small", { class: state === "running" && "usual" }, isLost ? "unknown" : state.replace("_", " ")),
   );
 }
 
@@ -102,7 +105,7 @@ function nodeButton({ name, state, address }) {
  */
 function actionButton({ path, label, hint }, applies) {
   // A button that is `disabled` would lose the focus.
-  const disabled = `${!applies || isActing}`;
+  const disabled = `${!applies || isActing || isLost}`;
   return h("button", { key: path, type: "button", "data-action": path, "aria-disabled": disabled, title: hint }, label);
 }
 
@@ -123,6 +126,7 @@ function draw() {
   const buttons = ACTIONS.map((action) =>
     actionButton(action, chosen.length > 0 && chosen.every(({ state }) => action.states?.includes(state) ?? true)),
   );
+  const { text, isError } = isLost ? NO_ANSWER : note;
   const focused = document.activeElement;
   patch(
     panel,
@@ -138,7 +142,7 @@ function draw() {
         actionButton({ path: "heal", label: "Heal", hint: "End all partitions, cuts, packet loss and delays" }, true),
         actionButton({ path: "add", label: "Add node", hint: "Start one more node" }, true),
       ),
-      h("p", { id: "local-note", class: note.isError && "error", "aria-live": "polite" }, note.text),
+      h("p", { id: "local-note", class: isError && "error", "aria-live": "polite" }, text),
     ),
   );
   if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
@@ -151,6 +155,12 @@ function draw() {
 
 /** @param {Cluster} next */
 function receive(next) {
+  if (isLost) {
+    // This may be a new cluster at the same address.
+    selected.clear();
+    note = { text: HINT, isError: false };
+  }
+  isLost = false;
   cluster = next;
   chooseView();
   amendLinks(withLocalViews(next));
@@ -187,7 +197,7 @@ async function act(path) {
       note = { text: [body.error.message, body.error.remedy].filter(Boolean).join("; "), isError: true };
     }
   } catch {
-    note = { text: "The local cluster does not answer.", isError: true };
+    note = NO_ANSWER;
   }
   isActing = false;
   draw();
@@ -211,7 +221,8 @@ async function poll() {
       if (answers === before) receive(next);
     }
   } catch {
-    // The verdict of the page says that nothing answers.
+    isLost = true;
+    draw();
   }
   // Large clusters are asked less often.
   setTimeout(poll, 400 + 10 * (cluster?.nodes.length ?? 0));

@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { groupedTable } from "./groups.js";
 import { short } from "./names.js";
-import { state } from "./store.js";
+import { areOutdated, state } from "./store.js";
 import { list, lookOfLink, memberLink, milliseconds, percent, time } from "./words.js";
 
 /** At most this many columns. Larger clusters show the members with the worst values. */
@@ -95,6 +95,7 @@ function grid(rows, columns) {
 export function matrix() {
   const { links, measure, view } = state;
   if (!links) return h("p", { class: "note" }, "Members are being asked.");
+  const isOutdated = areOutdated(links);
   const places = new Map(view.members.map(({ name }, index) => [name, index]));
   const order = (name) => places.get(name) ?? places.size;
   const rows = links.reports.map(({ node, links }) => ({
@@ -105,6 +106,8 @@ export function matrix() {
   rows.sort((a, b) => (isStatus ? collator.compare(a.node, b.node) : order(a.node) - order(b.node)));
   const { columns, all } = isStatus ? {} : columnsOf(rows, order);
   return [
+    isOutdated &&
+      h("p", { class: "outdated" }, h("b", { class: "sign suspect" }, "Out of date: members are being asked again")),
     links.silent.length > 0 &&
       h("p", { class: "silent" }, h("b", { class: "sign suspect" }, `No answer from ${list(links.silent.map(short))}`)),
     h(

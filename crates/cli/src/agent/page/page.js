@@ -8,18 +8,14 @@ import { listenToGroups } from "./groups.js";
 import { matrix } from "./matrix.js";
 import { listenToListKeys, memberList } from "./members.js";
 import { listenToKeys, ring } from "./ring.js";
-import { onChange, set, state } from "./store.js";
+import { areOutdated, isStale, onChange, set, state } from "./store.js";
 import { count, duration, memberLink, sentence, time } from "./words.js";
 import { bar } from "./zones.js";
 
-/** Data older than this is not current, in milliseconds. */
-const FRESH = 9_000;
 /** Further problems are folded. */
 const PROBLEMS_MAX = 3;
 /** The members' own answers count as the best evidence for this long, in milliseconds. */
 const LINKS_FRESH = 15_000;
-
-const isStale = () => state.lost || Date.now() - state.at > FRESH;
 
 /** A remedy that the previous problem has too is shown only there. */
 function problem({ about, text, message, remedy }, index, all) {
@@ -70,7 +66,7 @@ function drawGroups({ groups: [head, ...rows] }) {
 /** Whether the views agree: by the answers of the members while those are current, or else by this node's sample. */
 function agreement() {
   const { view, links, events } = state;
-  const isCurrent = links && Date.now() - links.at < LINKS_FRESH && !(links.at < events[0]?.at);
+  const isCurrent = links && Date.now() - links.at < LINKS_FRESH && !(links.at < events[0]?.at) && !areOutdated(links);
   return links?.summary && (links.isComplete || (isCurrent && view.sure)) ? links.summary : view.agreement;
 }
 
@@ -101,6 +97,8 @@ function drawVerdict() {
 }
 
 let paused = false;
+/** The node whose events the list shows. */
+let listedNode;
 let matrixInputs = [];
 
 function draw() {
@@ -117,9 +115,11 @@ function draw() {
   const [list, note] = memberList();
   patch($("list"), list);
   patch($("list-note"), note);
-  if (!paused) patch($("event-list"), eventList(state.events));
-  if (matrixInputs[0] !== links || matrixInputs[1] !== measure) {
-    matrixInputs = [links, measure];
+  if (!paused || listedNode !== view.node) patch($("event-list"), eventList(state.events));
+  listedNode = view.node;
+  const inputs = [links, measure, areOutdated(links)];
+  if (inputs.some((input, index) => input !== matrixInputs[index])) {
+    matrixInputs = inputs;
     patch($("matrix-body"), matrix());
   }
   // Elements that move in the page lose the focus.
@@ -129,8 +129,9 @@ function draw() {
 
 /** Ages grow while the data is current. */
 function tick() {
+  // Data can become stale without a change of the state, and the drawer must show that too.
+  if (isStale()) return set({});
   drawVerdict();
-  if (isStale()) return;
   state.now = Date.now();
   for (const element of document.querySelectorAll("[data-since]")) {
     patch(element, duration((state.now - element.dataset.since) / 1_000));

@@ -1,5 +1,8 @@
 // The state of the page. Every change draws the page once, in the next animation frame.
 
+/** Data older than this is not current, in milliseconds. */
+const FRESH = 9_000;
+
 export const state = {
   /** The latest `/page/view`. Its members are sorted by zone and name, and each has its `words` and `start`. */
   view: null,
@@ -44,6 +47,21 @@ export function set(changes) {
   else requestAnimationFrame(run);
 }
 
+export const isStale = () => state.lost || Date.now() - state.at > FRESH;
+
+/**
+ * Whether the node's view has changed since it collected these links. Their time does not tell, because a silent member
+ * delays the answer by seconds.
+ * @param {{node?: string, live?: number, reports: {node: string, links: {name: string, status: string}[]}[]}} [links]
+ */
+export function areOutdated(links) {
+  const { view } = state;
+  if (!view || links?.node !== view.node) return false;
+  const statuses = new Map(view.members.map(({ name, status }) => [name, status]));
+  const own = links.reports.find(({ node }) => node === view.node)?.links ?? [];
+  return links.live !== view.live || own.some(({ name, status }) => status && statuses.get(name) !== status);
+}
+
 /** The member with this name in the current view. */
 export const member = (name) => state.view?.members.find((member) => member.name === name);
 
@@ -51,5 +69,8 @@ export const member = (name) => state.view?.members.find((member) => member.name
 export function contactsOf(name) {
   const { view, peer } = state;
   const contacts = name === view.node ? view.contacts : peer?.name === name ? peer.view?.contacts : null;
-  return (contacts ?? []).filter(({ link }) => link).map(({ name, link }) => [name, link]);
+  // The answer of a peer is some seconds old, and either end of a link may have gone since.
+  const isGone = (/** @type {string} */ name) => ["failed", "left"].includes(member(name)?.status);
+  if (!contacts || isGone(name)) return [];
+  return contacts.filter(({ name, link }) => link && !isGone(name)).map(({ name, link }) => [name, link]);
 }

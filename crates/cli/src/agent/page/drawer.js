@@ -169,7 +169,10 @@ export function listenToAddress() {
     delete drawer.dataset.member;
     close();
   });
-  drawer.addEventListener("click", ({ target }) => target === drawer && close());
+  // The backdrop and the drawer's own empty space are the same target.
+  drawer.addEventListener("click", ({ target, clientX }) => {
+    if (target === drawer && clientX < drawer.getBoundingClientRect().left) close();
+  });
   $("close").addEventListener("click", close);
   document.addEventListener("keydown", ({ key }) => key === "Escape" && close());
   read();

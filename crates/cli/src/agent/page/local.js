@@ -189,7 +189,8 @@ async function act(path) {
     const answer = await fetch(`/local/${path}`, request);
     const body = await answer.json();
     if (answer.ok) {
-      note = { text: `${capitalised(body.message)}.`, isError: false };
+      const startsWithName = /^n\d/.test(body.message);
+      note = { text: `${startsWithName ? body.message : capitalised(body.message)}.`, isError: false };
       answers += 1;
       selected.clear();
       receive(body);

@@ -125,7 +125,8 @@ export function matrix() {
       isStatus
         ? "."
         : [`.${MEASURES[measure].note} `, h("i", { class: "none" }), " not measured: each member pings only some."],
-      rows.length < view.live - links.silent.length &&
+      rows.length > 0 &&
+        rows.length < view.live - links.silent.length &&
         ` The table is a sample: ${rows.length} of ${view.live} live members were asked.`,
       !isStatus && columns.length < all && ` The columns are the ${columns.length} members with the worst values.`,
     ),

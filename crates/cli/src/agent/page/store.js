@@ -72,5 +72,5 @@ export function contactsOf(name) {
   // The answer of a peer is some seconds old, and either end of a link may have gone since.
   const isGone = (/** @type {string} */ name) => ["failed", "left"].includes(member(name)?.status);
   if (!contacts || isGone(name)) return [];
-  return contacts.filter(({ name, link }) => link && !isGone(name)).map(({ name, link }) => [name, link]);
+  return contacts.filter(({ name, link }) => link?.samples > 0 && !isGone(name)).map(({ name, link }) => [name, link]);
 }

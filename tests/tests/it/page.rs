@@ -66,6 +66,13 @@ fn the_buttons_break_and_repair_a_local_cluster() {
     run(&node, &["--test", "local.test.mjs"], &[("PAGE", &page), ("CHROMIUM", &browser)]);
 }
 
+#[test]
+fn the_page_looks_neither_better_nor_worse_than_the_cluster() {
+    let Some((node, browser)) = tools() else { return };
+    let variables = [("HEADCOUNT", program().to_str().expect("text")), ("CHROMIUM", &browser)];
+    run(&node, &["--test", "accuracy.test.mjs"], &variables);
+}
+
 /// Runs the tests of the replay whose names match, with partitions of these numbers of nodes.
 fn replay(names: &str, sizes: &str) {
     let Some((node, browser)) = tools() else { return };

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::checkers::wording::plural;
+
 /// How often faults affected a node in each state, by kind of fault and by state. A node may be in
 /// several states at once. `simulation/cluster/faults/node_states.rs` defines the states.
 pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
@@ -128,7 +130,8 @@ impl fmt::Display for Report {
     /// A header line, and one line or more per check.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Report { scenario, seed, nodes, virtual_s, trace_hash, .. } = self;
-        writeln!(f, "{scenario} seed {seed}: {nodes} nodes, {virtual_s} s, trace {trace_hash}")?;
+        let nodes = plural(*nodes as u64, "node");
+        writeln!(f, "{scenario} seed {seed}: {nodes}, {virtual_s} s, trace {trace_hash}")?;
 
         let metric = |name: &str| self.metrics.get(name).copied().unwrap_or_default();
         let is_strict = self.checks.iter().any(|check| check.name == "no_running_member_fails");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use headcount_state::{MemberId, Time};
 use headcount_store::{Held, Item, Message, Owner, Store, Update};
 
+use crate::checkers::wording::plural;
 use crate::checkers::{ALL_EXCUSED, Finding, Metrics, Text, Violations, text};
 
 /// All members must hold the same keys this long after the last write, and after their views became
@@ -174,7 +175,10 @@ impl Keys {
 
         let in_the_end = match difference {
             Some(difference) => text!("expected equal keys in the end, but ", difference.clone()),
-            None => format!("{} members held the same keys in the end", self.judged).into(),
+            None => {
+                format!("{} held the same keys in the end", plural(self.judged as u64, "member"))
+                    .into()
+            }
         };
         let is_unused = self.past.0.is_empty();
         let unless_unused = |check: Finding| check.skipped_if(is_unused, "nothing was written");

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use headcount_state::{MemberId, Update};
 use headcount_wire::{
-    Body, ClusterId, DatagramMessage, Finding, Frame, FrameMessage, Heartbeat, Purpose, Target,
+    Body, ClusterId, DatagramMessage, Finding, Frame, FrameMessage, Heartbeat, Purpose, RefuseCode,
+    Target,
 };
 use serde::Serialize;
 
+use crate::checkers::wording::plural;
 use crate::record::names::Names;
 
 /// A decoded datagram or frame.
@@ -95,7 +97,7 @@ impl Decoded {
             }
             Frame::Refuse(refuse) => {
                 builder.kind = "refuse";
-                builder.note = format!("{:?}: {}", refuse.code, refuse.detail).to_lowercase();
+                builder.note = format!("{}: {}", refusal(refuse.code), refuse.detail);
                 updates = refuse.others;
             }
             Frame::Chunk { updates: rows, last } => {
@@ -147,6 +149,16 @@ impl Decoded {
         self.updates.retain(|update| update.claim.id == member);
         let concerns = self.subject == Some(member) || !self.updates.is_empty();
         concerns.then(|| self.with_all_claims(names))
+    }
+}
+
+fn refusal(code: RefuseCode) -> &'static str {
+    match code {
+        RefuseCode::Other => "other",
+        RefuseCode::Protocol => "protocol",
+        RefuseCode::Busy => "busy",
+        RefuseCode::Leaving => "leaving",
+        RefuseCode::NameInUse => "name in use",
     }
 }
 
@@ -216,7 +228,7 @@ impl MessageBuilder {
             }
             Body::Wants { keys } => {
                 self.kind = "wants";
-                self.note = format!("{} members", keys.len());
+                self.note = plural(keys.len() as u64, "member");
             }
             Body::Query { nonce, subject, since, refused, link_test } => {
                 self.query(nonce, subject, since, refused, link_test);

@@ -168,3 +168,13 @@ fn a_summary_has_membership_changes_and_statuses() {
     let last = *of(Some(0)).last().expect("it was seen");
     assert_eq!((last.alive, last.failed), (0, 1));
 }
+
+#[test]
+fn a_refusal_gives_its_reason_in_words() {
+    let fault = "{ kind = 'namesake', at = '5s', nodes = ['n2'] }";
+    let text = format!("name = 'x'\nnodes = 3\nduration = '6s'\nfaults = [{fault}]");
+    let entries = traced(&Scenario::from_toml(&text).expect("valid"), as_node("n0"));
+    let mut messages = entries.iter().filter_map(|entry| entry.what.message());
+    let refusal = messages.find(|message| message.kind == "refuse").expect("a refusal");
+    assert!(refusal.note.starts_with("name in use: "), "{}", refusal.note);
+}

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::format::plural;
 use crate::show::table;
 use crate::show::terminal::{Terminal, fitted, remark};
 use crate::sim::batch;
@@ -104,7 +105,9 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     }
     match comparison.broken.len() {
         0 => Ok(()),
-        broken => Err(Failure::Unmet(format!("{broken} runs broke before their end"))),
+        broken => {
+            Err(Failure::Unmet(format!("{} broke before the end", plural(broken as u64, "run"))))
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::format::plural;
 use crate::show::terminal::{fitted, remark};
 use crate::sim::batch::{self, Job};
 use crate::sim::progress::Progress;
@@ -150,5 +151,6 @@ pub(super) fn failed_checks(scenario: &Scenario, seed: u64) -> Vec<String> {
 
 fn size(scenario: &Scenario) -> String {
     let Scenario { nodes, duration, faults, .. } = scenario;
-    format!("{nodes} nodes, {} s, {} faults", duration.as_secs_f64(), faults.len())
+    let (nodes, faults) = (plural(*nodes as u64, "node"), plural(faults.len() as u64, "fault"));
+    format!("{nodes}, {} s, {faults}", duration.as_secs_f64())
 }

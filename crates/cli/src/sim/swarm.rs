@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::format::plural;
 use crate::show::table;
 use crate::show::terminal::{Terminal, fitted};
 use crate::sim::batch::{self, Job};
@@ -134,7 +135,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     }?;
     match failed {
         0 => Ok(()),
-        _ => Err(Failure::Unmet(format!("{failed} of {runs} scenarios failed"))),
+        _ => Err(Failure::Unmet(format!("{failed} of {} failed", plural(runs as u64, "scenario")))),
     }
 }
 
@@ -171,9 +172,9 @@ impl Swarm {
     fn describe(&self) -> String {
         let Swarm { runs, failed, virtual_s, wall_s, .. } = self;
         let hours = virtual_s / 3_600.0;
-        let mut text = format!(
-            "{runs} scenarios, {hours:.1} virtual hours in {wall_s:.0} s: {failed} failed\n"
-        );
+        let scenarios = plural(*runs as u64, "scenario");
+        let mut text =
+            format!("{scenarios}, {hours:.1} virtual hours in {wall_s:.0} s: {failed} failed\n");
         for (check, count) in &self.checks {
             text += &format!("  {check}: {count}\n");
         }

@@ -111,6 +111,13 @@ const FAILING_SWARM: [&str; 6] =
     ["sim", "swarm", "--seeds", "3..5", "--set", "expect.max_bytes_per_node_s=1"];
 
 #[test]
+fn a_swarm_of_one_scenario_uses_the_singular() {
+    let ended = headcount(&FAILING_SWARM.map(|arg| if arg == "3..5" { "3..4" } else { arg }));
+    assert_eq!(ended.stderr, "error: 1 of 1 scenario failed\n");
+    assert!(ended.stdout.starts_with("1 scenario, "), "{}", ended.stdout);
+}
+
+#[test]
 fn the_text_of_a_failed_swarm_has_the_figures_of_its_json() {
     let json = headcount(&[&FAILING_SWARM[..], &["--json"]].concat()).json();
     let ended = headcount(&FAILING_SWARM);

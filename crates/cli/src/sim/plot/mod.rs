@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use crate::failure::Failure;
 use crate::output;
+use crate::show::format::plural;
 use crate::show::terminal::{Terminal, remark};
 use crate::sim::batch::{self, Job};
 use crate::sim::memory;
@@ -169,7 +170,9 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     }
     match broken.len() {
         0 => Ok(()),
-        broken => Err(Failure::Unmet(format!("{broken} runs broke before their end"))),
+        broken => {
+            Err(Failure::Unmet(format!("{} broke before the end", plural(broken as u64, "run"))))
+        }
     }
 }
 

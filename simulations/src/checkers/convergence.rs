@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount_state::{Instance, MemberId, Time};
 
-use crate::checkers::wording::{missed, moment, rounded};
+use crate::checkers::wording::{missed, moment, plural, rounded};
 use crate::checkers::{ALL_EXCUSED, Finding, Metrics, NodeId, Text, ended_early, text};
 use crate::ground_truth::GroundTruth;
 use crate::util::duration::show;
@@ -33,11 +33,12 @@ pub(crate) struct Group {
 
 impl Group {
     /// Why a view with these live members, ordered by id, does not match the group. `node` has that
-    /// view.
+    /// view. `absence` tells why a member is not in the group, to follow "which".
     pub(crate) fn mismatch(
         &self,
         node: usize,
         live: impl Iterator<Item = (MemberId, Instance)>,
+        absence: impl Fn(MemberId) -> &'static str,
     ) -> Option<Text> {
         let mut required = self.required.iter().peekable();
         let mut missing: Vec<MemberId> = Vec::new();
@@ -61,7 +62,8 @@ impl Group {
                         NodeId(node),
                         " holds ",
                         member,
-                        ", which does not run here"
+                        ", which ",
+                        absence(member)
                     ));
                 }
             }
@@ -69,8 +71,10 @@ impl Group {
 
         missing.extend(required.map(|(member, _)| *member));
         let first = missing.first()?;
-        let count = missing.len();
-        Some(text!(NodeId(node), " lacks {count} members, ", *first, " among them"))
+        Some(match missing.len() {
+            1 => text!(NodeId(node), " lacks ", *first),
+            count => text!(NodeId(node), " lacks {count} members, ", *first, " among them"),
+        })
     }
 }
 
@@ -78,7 +82,10 @@ impl Group {
 pub(crate) fn difference(views: &[View], hash: impl Fn(&View) -> u64) -> Option<Text> {
     let (first, rest) = views.split_first()?;
     let other = rest.iter().find(|view| hash(view) != hash(first))?;
-    let describe = |&View { node, size, .. }: &View| text!(NodeId(node), " ({size} live members)");
+    let describe = |&View { node, size, .. }: &View| {
+        let size = plural(size as u64, "live member");
+        text!(NodeId(node), " ({size})")
+    };
     Some(text!(describe(first), " and ", describe(other), " hold different records"))
 }
 
@@ -204,7 +211,7 @@ mod tests {
     fn problem(group: &Group, live: &[(usize, usize)]) -> Option<String> {
         let live: BTreeMap<MemberId, Instance> =
             live.iter().map(|(node, life)| (member(*node), instance(*life))).collect();
-        group.mismatch(0, live.into_iter()).map(|problem| problem.unnamed())
+        group.mismatch(0, live.into_iter(), |_| "is not running").map(|problem| problem.unnamed())
     }
 
     fn group(members: &[usize]) -> Group {
@@ -224,9 +231,9 @@ mod tests {
         let problem = |live: &[_]| problem(&group, live).unwrap_or_default();
         for missing in 0..3 {
             let held: Vec<_> = (0..3).filter(|n| *n != missing).map(|n| (n, n)).collect();
-            assert!(problem(&held).contains(&format!("lacks 1 members, {}", member(missing))));
+            assert_eq!(problem(&held), format!("node 0 lacks {}", member(missing)));
         }
-        assert!(problem(&[(0, 0), (1, 1), (2, 2), (9, 9)]).contains("does not run here"));
+        assert!(problem(&[(0, 0), (1, 1), (2, 2), (9, 9)]).contains("which is not running"));
         assert!(problem(&[(0, 0), (1, 8), (2, 2)]).contains("a generation that has ended"));
     }
 

@@ -3,6 +3,7 @@
 // Some helpers serve only the tests of a higher tier.
 #![cfg_attr(not(feature = "release-tests"), allow(dead_code, unused_imports))]
 
+mod causes;
 mod common;
 mod congestion;
 mod cuts;

@@ -6,7 +6,7 @@
 //! | `silent` | the accuser has an intact link to it, or has a path through one other member and asks all members |
 //!
 //! Only nodes whose other faults are negligible count, because other faults have their own excuses
-//! (`harm.rs`).
+//! (`harm/`).
 
 use headcount_state::{Reason, Time};
 use headcount_swim::{Engine, Member};

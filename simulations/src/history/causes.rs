@@ -1,41 +1,113 @@
-//! Finds the fault that best explains a report about a running member.
+//! Finds the faults that best explain a report about a running member.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use headcount_state::Time;
 
-use super::{Episode, Why};
+use super::{Change, Episode, Origin, Why};
+use crate::checkers::harm::{Harms, Severity};
+use crate::ground_truth::GroundTruth;
+use crate::scenario::Scenario;
 
-/// A fault that can make a running member look dead.
+/// A fault that acts on running members.
 #[derive(Debug)]
 pub(super) struct Disturbance {
     /// The episode in which it begins.
     pub(super) episode: usize,
+    /// The kind of the fault.
+    pub(super) kind: &'static str,
     /// When it ends; [`Time::MAX`] if it lasts.
     pub(super) until: Time,
-    /// Whether the failure detector is meant to tolerate it.
-    pub(super) is_negligible: bool,
 }
 
-/// The episode of the best explanation among the disturbances that last, or have ended at most
-/// `memory` before `at`. The later of two equally good explanations wins.
-pub(super) fn explain(
-    disturbances: &[Disturbance],
+/// What the faults of a run have done so far.
+#[derive(Clone, Copy)]
+pub(crate) struct Evidence<'a> {
+    pub(crate) scenario: &'a Scenario,
+    pub(crate) truth: &'a GroundTruth,
+    pub(crate) harms: &'a Harms,
+}
+
+/// A report about a running member.
+#[derive(Clone, Copy)]
+pub(super) struct Report {
+    pub(super) at: Time,
+    pub(super) observer: usize,
+    pub(super) member: usize,
+    pub(super) change: Change,
+}
+
+/// The best explanation of a report.
+pub(super) struct Explanation {
+    pub(super) episode: usize,
+    pub(super) why: Why,
+    /// The kinds of all faults that explain the report equally well.
+    pub(super) kinds: BTreeSet<&'static str>,
+}
+
+/// How well a fault explains a report. Earlier fields count more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Fit {
+    /// The fault is not harmless, and affects the member or the reporting node.
+    is_relevant: bool,
+    /// The fault still lasts, and is enough for a failure, alone or with the member's other faults.
+    suffices_now: bool,
+    severity: Severity,
+    lasts: bool,
+    closeness: Why,
+    /// `None` if the fault has not ended.
+    ended_at: Option<Time>,
+}
+
+/// The best explanation among these disturbances. Of several that are equally good, the episode is
+/// that of a partition, or else the latest.
+pub(super) fn explain<'a>(
+    disturbances: impl Iterator<Item = &'a Disturbance>,
     episodes: &[Episode],
-    (observer, member): (usize, usize),
-    at: Time,
-    memory: Duration,
-) -> Option<(usize, Why)> {
-    let recent = disturbances.iter().filter(|disturbance| at <= disturbance.until + memory);
-    let ranked = recent.map(|disturbance| {
+    report: Report,
+    evidence: Evidence<'_>,
+) -> Option<Explanation> {
+    let ranked = Vec::from_iter(disturbances.map(|disturbance| {
         let episode = &episodes[disturbance.episode];
-        let why = relation(episode, observer, member);
+        let why = relation(episode, report.observer, report.member);
+        let fit = fit(disturbance, episode, why, report, evidence);
+        (fit, why, disturbance.episode, disturbance.kind)
+    }));
+    let &(best, why, episode, _) = ranked.iter().max()?;
+    let why = if best.severity == Severity::Harmless { Why::NoFault } else { why };
+    let kinds = ranked.iter().filter(|(fit, ..)| *fit == best).map(|(.., kind)| *kind).collect();
+    Some(Explanation { episode, why, kinds })
+}
+
+fn fit(
+    disturbance: &Disturbance,
+    episode: &Episode,
+    why: Why,
+    Report { at, member, change, .. }: Report,
+    Evidence { scenario, truth, harms }: Evidence<'_>,
+) -> Fit {
+    let severity = match episode.origin {
+        Origin::Fault(number) => harms.severity(scenario, truth, number),
+        // A hang-up does harm only if it closes the ports for some time.
+        _ if disturbance.until > episode.at => Severity::Harmful,
+        _ => Severity::Harmless,
+    };
+    let ended_at = Some(disturbance.until).filter(|until| *until < at);
+    let has_healed = ended_at.is_some() || episode.last_step_at > episode.at;
+    let closeness = match why {
+        // A partition and a fault of the member explain the member's silence equally well.
+        Why::Partition => Why::Member,
         // Accusations from the other side of a partition reach all nodes when it heals.
-        let rank = if episode.sides.is_empty() { why } else { why.max(Why::AllNodes) };
-        (rank > Why::OtherNodes && !disturbance.is_negligible, rank, disturbance.episode, why)
-    });
-    ranked.max().map(|(_, _, episode, why)| (episode, why))
+        Why::OtherNodes if !episode.sides.is_empty() && has_healed => Why::AllNodes,
+        _ => why,
+    };
+    let is_relevant = closeness > Why::OtherNodes && severity > Severity::Harmless;
+    // A member returns because a fault has ended, and not because another fault lasts.
+    let lasts = is_relevant && why > Why::OtherNodes && ended_at.is_none() && !change.is_return();
+    let suffices_now = lasts
+        && (severity == Severity::Harmful
+            || (why != Why::Observer && harms.is_impaired(truth, member, (at, at))));
+    Fit { is_relevant, suffices_now, severity, lasts, closeness, ended_at }
 }
 
 /// The side of a partition that a node is on. Nodes that were added later are on the last side.

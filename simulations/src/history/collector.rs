@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use super::causes::{Disturbance, explain, side_of};
+use super::causes::{Disturbance, Evidence, Explanation, Report, explain, side_of};
 use super::{Agreement, Change, Convergence, Episode, History, Origin, Reaction, Topic, Why};
-use crate::ground_truth::{Ending, GroundTruth};
+use crate::ground_truth::Ending;
 use crate::record::{EventKind, ObservedEvent};
 use crate::scenario::{ExtraFaultKind, Fault, Scenario};
 use crate::util::bit_set::BitSet;
@@ -143,14 +143,13 @@ impl Collector {
         number: usize,
         nodes: BTreeSet<usize>,
         sides: Vec<BTreeSet<usize>>,
-        is_negligible: bool,
     ) {
-        let Some(episode) = self.acting else { return };
+        let Some((episode, fault)) = self.acting.zip(scenario.faults.get(number)) else { return };
         self.episodes[episode].nodes.extend(nodes);
         self.episodes[episode].sides = sides;
 
         let at = self.episodes[episode].at;
-        let end = scenario.faults.get(number).and_then(Fault::until);
+        let end = fault.until();
         let course = Course::of(scenario, number);
         let until = match course {
             Course::Steps | Course::Background => return,
@@ -160,7 +159,7 @@ impl Collector {
         if course == Course::Alternating {
             self.alternating.insert(episode, (at, true));
         }
-        self.disturbances.push(Disturbance { episode, until, is_negligible });
+        self.disturbances.push(Disturbance { episode, kind: fault.kind(), until });
     }
 
     pub(crate) fn step_done(&mut self, scenario: &Scenario, number: usize, is_negligible: bool) {
@@ -182,7 +181,7 @@ impl Collector {
     ) {
         let episode = self.add_episode(Origin::HangUp(number), at);
         self.episodes[episode].nodes = nodes;
-        self.disturbances.push(Disturbance { episode, until: at + down, is_negligible: false });
+        self.disturbances.push(Disturbance { episode, kind: "hang_up", until: at + down });
         if !self.views_differ {
             self.latest = episode;
         }
@@ -229,7 +228,8 @@ impl Collector {
         self.views_differ = !are_equal;
     }
 
-    pub(crate) fn observe(&mut self, truth: &GroundTruth, event: &ObservedEvent) {
+    pub(crate) fn observe(&mut self, evidence: Evidence<'_>, event: &ObservedEvent) {
+        let truth = evidence.truth;
         let change = match event.kind {
             EventKind::Suspected => Change::Suspected,
             EventKind::Refuted => Change::Refuted,
@@ -253,18 +253,19 @@ impl Collector {
             self.failed_generations.entry(process).or_insert(life.generation);
         }
 
-        let topic = Topic { change, why: None, side: None };
         let (episode, topic, since) = if change == Change::Joined {
             // A process that starts reports all members as joined, which is no news about them.
             let Some((episode, change)) = self.started_by.get(&process).copied() else { return };
             if truth.process(event.process).is_none_or(|own| own.started >= subject.started) {
                 return;
             }
-            (episode, Topic { change, ..topic }, subject.started)
+            (episode, Topic::of(change), subject.started)
         } else if let Some((ended_at, _)) = subject.ended {
-            (self.ended_by.get(&process).copied().unwrap_or(self.latest), topic, ended_at)
+            let episode = self.ended_by.get(&process).copied().unwrap_or(self.latest);
+            (episode, Topic::of(change), ended_at)
         } else {
-            self.attribute(event, subject.node, change)
+            let (at, observer) = (event.at, event.observer);
+            self.attribute(Report { at, observer, member: subject.node, change }, evidence)
         };
 
         // A start, a return or a leave can spread between two samples.
@@ -282,15 +283,13 @@ impl Collector {
 
     /// The episode and the topic of a report about a running member, and the time from which its
     /// delay counts.
-    fn attribute(
-        &self,
-        event: &ObservedEvent,
-        member: usize,
-        change: Change,
-    ) -> (usize, Topic, Time) {
-        let pair = (event.observer, member);
-        let (cause, why) = explain(&self.disturbances, &self.episodes, pair, event.at, self.memory)
-            .unwrap_or((self.latest, Why::NoFault));
+    fn attribute(&self, report: Report, evidence: Evidence<'_>) -> (usize, Topic, Time) {
+        let Report { at, member, change, .. } = report;
+        let recent = self.disturbances.iter().filter(|it| at <= it.until + self.memory);
+        let unexplained =
+            Explanation { episode: self.latest, why: Why::NoFault, kinds: BTreeSet::new() };
+        let Explanation { episode: cause, why, kinds } =
+            explain(recent, &self.episodes, report, evidence).unwrap_or(unexplained);
         let end = match self.episodes[cause].origin {
             Origin::Fault(number) => self.by_origin.get(&Origin::FaultEnd(number)).copied(),
             _ => None,
@@ -300,12 +299,12 @@ impl Collector {
         let why = (change == Change::Failed).then_some(why);
         let is_behind = why == Some(Why::Partition) && end.is_none();
         let side = is_behind.then(|| side_of(&self.episodes[cause].sides, member));
-        let is_return = matches!(change, Change::Refuted | Change::Recovered);
+        let kinds = if why >= Some(Why::Observer) { kinds } else { BTreeSet::new() };
         let since = match self.alternating.get(&episode) {
-            Some((struck_at, _)) if !is_return => *struck_at,
+            Some((struck_at, _)) if !change.is_return() => *struck_at,
             _ => self.episodes[episode].last_step_at,
         };
-        (episode, Topic { change, why, side }, since)
+        (episode, Topic { change, why, kinds, side }, since)
     }
 
     fn add_episode(&mut self, origin: Origin, at: Time) -> usize {

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
+pub(crate) use causes::Evidence;
 pub(crate) use collector::{Collector, Phase};
 
 /// The history of a run.
@@ -67,15 +68,25 @@ pub(crate) struct Episode {
 }
 
 /// What the reports of a reaction have in common.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Topic {
     /// What was reported.
     pub(crate) change: Change,
     /// Why a running member was declared failed. `None` for a stopped member, and for other
     /// changes.
     pub(crate) why: Option<Why>,
+    /// The kinds of the faults that explain such a failure equally well. Empty unless they affect
+    /// the member or the reporting node in particular.
+    pub(crate) kinds: BTreeSet<&'static str>,
     /// The member's side, if it was declared failed behind a partition.
     pub(crate) side: Option<usize>,
+}
+
+impl Topic {
+    /// A change without an explanation.
+    fn of(change: Change) -> Topic {
+        Topic { change, why: None, kinds: BTreeSet::new(), side: None }
+    }
 }
 
 /// What a node reports about a member.
@@ -99,11 +110,17 @@ pub(crate) enum Change {
     Restarted,
 }
 
+impl Change {
+    fn is_return(self) -> bool {
+        matches!(self, Change::Refuted | Change::Recovered)
+    }
+}
+
 /// How a fault relates to a report about a running member, from the weakest explanation to the
 /// strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Why {
-    /// There was no recent fault.
+    /// No recent fault can explain the report.
     NoFault,
     /// The fault affects other nodes or links.
     OtherNodes,

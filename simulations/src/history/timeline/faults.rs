@@ -72,21 +72,6 @@ impl<'a> Setting<'a> {
         }
     }
 
-    /// What the episode's fault does to a member, to follow "not dead, but".
-    pub(super) fn condition(self, episode: &Episode) -> &'static str {
-        match self.kind(episode) {
-            "freeze" => "paused",
-            "slow" => "slow",
-            "clock" => "with a faulty clock",
-            "namesake" => "in a name conflict",
-            "cut" => "behind a cut link",
-            "address_change" => "at a new address",
-            "block" | "reject" | "reject_new_flows" => "behind a firewall",
-            "hang_up" => "behind closed ports",
-            _ => "behind a faulty link",
-        }
-    }
-
     fn subject(self, episode: &Episode) -> Subject<'a> {
         let Scenario { faults, wills, .. } = self.scenario;
         let found = match episode.origin {
@@ -260,6 +245,24 @@ fn extra_fault(fault: &ExtraFault, episode: &Episode, names: &str) -> String {
             format!("added {} of latency {links}", latency(added))
         }
     }
+}
+
+/// What faults of these kinds do to a member, to follow "not dead, but".
+pub(super) fn conditions(kinds: &BTreeSet<&str>) -> String {
+    let condition = |kind: &&str| match *kind {
+        "partition" => "behind the partition",
+        "freeze" => "paused",
+        "slow" => "slow",
+        "clock" => "with a faulty clock",
+        "namesake" => "in a name conflict",
+        "cut" => "behind a cut link",
+        "address_change" => "at a new address",
+        "block" | "reject" | "reject_new_flows" => "behind a firewall",
+        "hang_up" => "behind closed ports",
+        _ => "behind a faulty link",
+    };
+    let distinct = BTreeSet::from_iter(kinds.iter().map(condition));
+    list(&Vec::from_iter(distinct.into_iter().map(str::to_owned)))
 }
 
 /// The end of a fault of this kind.

@@ -40,7 +40,7 @@ pub(crate) fn item(setting: Setting<'_>, episode: &Episode) -> Item {
             .into_iter()
             .map(str::to_owned)
             .collect(),
-        why: topic.why.map(|why| reactions::explanation(setting, episode, why)),
+        why: reactions::explanation(episode, topic),
         observers: reaction.observers.len(),
         reports: reaction.reports,
         first_at_s: reaction.first_at.as_secs_f64(),

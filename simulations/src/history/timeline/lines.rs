@@ -37,7 +37,7 @@ pub(crate) fn lines(setting: Setting<'_>, history: &History, end: Time) -> Vec<T
         for (topic, reaction) in reactions::in_order(&episode) {
             let is_detail =
                 matches!(topic.change, Change::Suspected | Change::Refuted | Change::Unreachable);
-            let text = reactions::line(setting, &episode, *topic, reaction);
+            let text = reactions::line(setting, &episode, topic, reaction);
             lines.extend(text.map(|text| TimelineLine { at, time: None, text, is_detail }));
         }
         let text = reactions::convergence(&episode);
@@ -99,7 +99,7 @@ fn absorb(sum: &mut Episode, later: &Episode) {
     sum.last_step_at = later.last_step_at;
     sum.convergence = later.convergence;
     for (topic, reaction) in &later.reactions {
-        match sum.reactions.entry(*topic) {
+        match sum.reactions.entry(topic.clone()) {
             Entry::Vacant(vacant) => _ = vacant.insert(reaction.clone()),
             Entry::Occupied(occupied) => {
                 let total = occupied.into_mut();

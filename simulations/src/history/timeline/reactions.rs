@@ -1,6 +1,6 @@
 //! What the nodes reported after a fault, in plain words.
 
-use super::faults::Setting;
+use super::faults::{Setting, conditions};
 use super::numbers::{duration, time};
 use crate::checkers::wording::plural;
 use crate::history::{Agreement, Change, Episode, Origin, Reaction, Topic, Why};
@@ -16,25 +16,21 @@ pub(super) fn in_order(episode: &Episode) -> Vec<(&Topic, &Reaction)> {
 pub(super) fn line(
     setting: Setting<'_>,
     episode: &Episode,
-    topic: Topic,
+    topic: &Topic,
     reaction: &Reaction,
 ) -> Option<String> {
-    let has_same_members = |change: Change| {
-        let other = episode.reactions.get(&Topic { change, ..topic });
-        other.is_some_and(|other| other.members.keys().eq(reaction.members.keys()))
-    };
     let names = setting.names(reaction.members.keys());
     let what = match topic.change {
         Change::Suspected => {
             let after = duration(reaction.delay_min);
-            let outcome = if has_same_members(Change::Refuted) { ", and refuted it" } else { "" };
+            let outcome = if is_all_refuted(episode) { ", and refuted it" } else { "" };
             let when = match is_repeated(episode) {
                 true => format!("as early as {after} after {}", onset(setting, episode)),
                 false => format!("after {after}"),
             };
             return Some(format!("{names} suspected {when}{outcome}"));
         }
-        Change::Refuted if has_same_members(Change::Suspected) => return None,
+        Change::Refuted if is_all_refuted(episode) => return None,
         Change::Refuted => return Some(format!("{names} refuted a suspicion")),
         Change::Unreachable => "unreachable".to_owned(),
         Change::Failed => {
@@ -42,7 +38,7 @@ pub(super) fn line(
                 true => format!(" {} times in all", reaction.versions),
                 false => String::new(),
             };
-            let why = topic.why.map(|why| format!(" ({})", explanation(setting, episode, why)));
+            let why = explanation(episode, topic).map(|why| format!(" ({why})"));
             format!("declared failed{times}{}", why.unwrap_or_default())
         }
         Change::Recovered => "back".to_owned(),
@@ -53,18 +49,31 @@ pub(super) fn line(
     Some(format!("{names} {what}: {}", spread(setting, episode, topic, reaction)))
 }
 
-/// Why a running member was declared failed.
-pub(super) fn explanation(setting: Setting<'_>, episode: &Episode, why: Why) -> String {
+/// Whether the suspicions of an episode ended with refutations, and none with a failure.
+fn is_all_refuted(episode: &Episode) -> bool {
+    let of = |change: Change| episode.reactions.get(&Topic::of(change));
+    let Some((suspected, refuted)) = of(Change::Suspected).zip(of(Change::Refuted)) else {
+        return false;
+    };
+    let failures = episode.reactions.iter().filter(|(topic, _)| topic.change == Change::Failed);
+    let mut failed = failures.flat_map(|(_, reaction)| reaction.members.keys());
+    suspected.members.keys().eq(refuted.members.keys())
+        && suspected.last_at <= refuted.last_at
+        && !failed.any(|member| suspected.members.contains_key(member))
+}
+
+/// Why a running member was declared failed. `None` for other topics.
+pub(super) fn explanation(episode: &Episode, topic: &Topic) -> Option<String> {
     let is_over = matches!(episode.origin, Origin::FaultEnd(_));
     let until = if is_over { " until then" } else { "" };
-    match why {
-        Why::Partition => format!("not dead, but behind the partition{until}"),
-        Why::Member => format!("not dead, but {}{until}", setting.condition(episode)),
-        Why::Observer => format!("not dead, but the reporter was {}", setting.condition(episode)),
+    let conditions = conditions(&topic.kinds);
+    Some(match topic.why? {
+        Why::Partition | Why::Member => format!("not dead, but {conditions}{until}"),
+        Why::Observer => format!("not dead, but the reporter was {conditions}"),
         Why::AllNodes => format!("not dead, but on a faulty network{until}"),
         Why::OtherNodes => "not dead, and only indirectly affected by this fault".to_owned(),
-        Why::NoFault => "not dead, and without a recent fault".to_owned(),
-    }
+        Why::NoFault => "not dead, and no recent fault explains it".to_owned(),
+    })
 }
 
 /// When the views became equal, if they did in this episode.
@@ -93,7 +102,7 @@ pub(super) fn equal_views(agreement: Agreement) -> &'static str {
 }
 
 /// Names the nodes that reported a change, and the delays of their first and last reports.
-fn spread(setting: Setting<'_>, episode: &Episode, topic: Topic, reaction: &Reaction) -> String {
+fn spread(setting: Setting<'_>, episode: &Episode, topic: &Topic, reaction: &Reaction) -> String {
     let first = duration(reaction.delay_min);
     let last = duration(reaction.delay_max);
     let names = setting.names(&reaction.observers);

@@ -151,9 +151,7 @@ impl Simulation {
         self.world.checkers.observe(&self.world.ground_truth, &observed);
         self.hooks.event(&self.world.ground_truth, self.fault_log.faulted(), &observed);
         self.world.recorder.observe(&self.world.ground_truth, &observed);
-        if let Some(collector) = &mut self.history {
-            collector.observe(&self.world.ground_truth, &observed);
-        }
+        self.note_event(&observed);
         self.journal.add(observed);
     }
 

@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use super::Simulation;
 use crate::history::timeline::{Item, Setting, TimelineLine, item, lines};
-use crate::history::{Agreement, Collector, Phase};
+use crate::history::{Agreement, Collector, Evidence, Phase};
+use crate::record::ObservedEvent;
 use crate::scenario::{Fault, nodes_of};
 use crate::simulation::view_sampler::judged_views;
 use crate::simulation::world::World;
@@ -60,7 +61,7 @@ impl Simulation {
             nodes.extend(self.world.ground_truth.troubled_by(number));
             let is_partition = matches!(fault, Some(Fault::Partition(_)));
             let sides = if is_partition { self.nodes_by_side() } else { Vec::new() };
-            collector.fault_begun(scenario, number, nodes, sides, is_negligible);
+            collector.fault_begun(scenario, number, nodes, sides);
         }
         collector.step_done(scenario, number, is_negligible);
         self.history = Some(collector);
@@ -72,6 +73,12 @@ impl Simulation {
         let labels: Vec<String> = self.world.nodes.iter().map(|node| node.label.clone()).collect();
         let nodes = hang_up.nodes.iter().flat_map(|label| nodes_of(label, &labels)).collect();
         collector.hang_up(self.world.now, number, nodes, hang_up.down);
+    }
+
+    pub(super) fn note_event(&mut self, event: &ObservedEvent) {
+        let Some(collector) = &mut self.history else { return };
+        let World { scenario, ground_truth: truth, checkers, .. } = &self.world;
+        collector.observe(Evidence { scenario, truth, harms: &checkers.harms }, event);
     }
 
     pub(super) fn note_views(&mut self, are_equal: bool) {

@@ -29,6 +29,8 @@
 //!   periods after it has dropped a packet, or delayed a packet by more than D/100.
 //! - `swim` and `lifeguard` give no guarantees, so every fault that is not negligible is harmful.
 
+mod severity;
+
 use std::time::Duration;
 
 use headcount_state::{Reason, Time};
@@ -40,6 +42,8 @@ use crate::network::{Bursts, PACKET_HEADER_BYTES, Tolerance};
 use crate::scenario::{
     Direction, ExtraFault, Fault, FreezeFault, Protocol, Scenario, StreamTrouble,
 };
+
+pub(crate) use severity::Severity;
 
 /// Up to this loss in each direction counts as no loss.
 pub(crate) const NEGLIGIBLE_LOSS: f64 = 0.01;

@@ -272,3 +272,46 @@ fn all_nodes_record_the_same_accusations() {
     }
     assert!(member(&mut net, 0, 5).accusations().is_empty());
 }
+
+/// Nine members, of which 2 shows 6 as unreachable because their link is cut.
+fn net_with_a_cut_link() -> Net {
+    let mut net = Net::warmed_up(9);
+    net.passes = Box::new(|from, to| [from, to] != [2, 6] && [from, to] != [6, 2]);
+    net.run(secs(60));
+    assert!(member(&mut net, 2, 6).is_unreachable());
+    net
+}
+
+fn set_parameters(net: &mut Net, detector: Detector, detection_time: Duration) {
+    let now = net.now;
+    net.engine(0).set_parameters(now, detector, detection_time).expect("in range");
+    net.run(secs(60));
+    assert_eq!(net.engine(2).parameters(), net.engine(0).parameters());
+}
+
+fn reachable_events(net: &Net, at: usize) -> usize {
+    net.events_at(at).filter(|event| matches!(event, Event::Reachable(_))).count()
+}
+
+#[test]
+fn a_member_stays_unreachable_until_its_ack_when_the_detection_time_changes() {
+    let mut net = net_with_a_cut_link();
+    for detection_time in [secs(10), secs(4)] {
+        set_parameters(&mut net, Detector::Observers, detection_time);
+        assert_eq!(nodes_where(9, |of| member(&mut net, 2, of).is_unreachable()), [6].into());
+        assert_eq!(reachable_events(&net, 2), 0);
+    }
+
+    net.passes = Box::new(|_, _| true);
+    net.run(secs(4) * 2);
+    assert!(member(&mut net, 2, 6).is_serving());
+    assert_eq!(reachable_events(&net, 2), 1);
+}
+
+#[test]
+fn a_change_to_a_detector_that_tracks_no_links_makes_a_member_reachable() {
+    let mut net = net_with_a_cut_link();
+    set_parameters(&mut net, Detector::Lifeguard, config().detection_time);
+    assert!(member(&mut net, 2, 6).is_serving());
+    assert_eq!(reachable_events(&net, 2), 1);
+}

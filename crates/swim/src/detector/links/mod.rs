@@ -14,7 +14,7 @@
 //! # Rules
 //! - Only `silence.rs`, `measurement.rs` and `reach.rs` make a member unreachable.
 //!   `../records/link_state.rs` holds the result for each link, and says when it ends. A member
-//!   that moves stays unreachable until it answers.
+//!   stays unreachable until it answers, even if it moves or the cluster's parameters change.
 //! - `sweep.rs` marks no member itself. But once it has tried a link, another member's vouch no
 //!   longer ends the silence, so `silence.rs` marks the member unless it answers.
 //! - This part fails no member. Two things lead back to the verdicts: the detector takes the result
@@ -38,7 +38,9 @@ use self::reach::Reach;
 use self::silence::Healing;
 use self::sweep::Sweep;
 use super::base::Base;
+use super::records::{MemberRecord, Records};
 use crate::lifecycle::{LifeCycle, life_cycle_of};
+use crate::shared::context::Context;
 
 /// What this node is finding out about its links, and what other members report about theirs.
 #[derive(Debug, Default)]
@@ -52,9 +54,12 @@ pub(super) struct Links {
 life_cycle_of!(Links: measurements, reach);
 
 impl Links {
-    /// All links are forgotten, and taken for good. The reports of other members stay.
-    pub(super) fn reset(&mut self, base: &mut Base<'_>) {
-        self.assume_all_reachable(base);
+    /// Drops all records, because they depend on the previous configuration. An unreachable member
+    /// must still answer before it gets work. The reports of other members stay.
+    pub(super) fn reset(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
+        let unreachable = base.records.select(MemberRecord::is_unreachable);
+        *base.records = Records::new(cx.config);
+        self.require_acks(cx, base, unreachable);
         self.healing = Healing::default();
         self.sweep = Sweep::default();
     }

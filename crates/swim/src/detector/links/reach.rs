@@ -39,8 +39,8 @@ use super::Links;
 use super::measurement::is_behind_full_queue;
 use crate::detector::base::Base;
 use crate::detector::conclusion::Conclusion;
+use crate::detector::records::Records;
 use crate::detector::records::link_state::LinkState;
-use crate::detector::records::{MemberRecord, Records};
 use crate::detector::timing::RECHECKS_PER_PERIOD;
 use crate::lifecycle::{LifeCycle, Size};
 use crate::optional_time::OptionalTime;
@@ -144,25 +144,16 @@ impl Links {
         self.reach.reaches_nobody || records.get(id).is_unreachable()
     }
 
-    /// Applies a transition that may make a member reachable or unreachable.
+    /// Applies a transition that may make a member reachable or unreachable, and tells the engine
+    /// if it does.
     pub(super) fn change_link(
         &mut self,
         base: &mut Base<'_>,
         id: MemberId,
         transition: impl FnOnce(&mut LinkState),
     ) {
-        self.change_reach(base, id, |records| records.change_state(id, transition));
-    }
-
-    /// Changes the record of a member, and tells the engine if it became reachable or unreachable.
-    fn change_reach(
-        &mut self,
-        base: &mut Base<'_>,
-        id: MemberId,
-        change: impl FnOnce(&mut Records),
-    ) {
         let was_unreachable = self.is_unreachable(base.records, id);
-        change(base.records);
+        base.records.change_state(id, transition);
         match (was_unreachable, self.is_unreachable(base.records, id)) {
             (false, true) => base.conclude(Conclusion::Unreachable(id)),
             (true, false) => base.conclude(Conclusion::Reachable(id)),
@@ -229,26 +220,33 @@ impl Links {
         self.update_report(cx, base);
     }
 
-    /// This node hears a member again, which says nothing about the others. The detectors `swim`
-    /// and `lifeguard` fail the silent ones by themselves.
+    /// This node hears a member again, which says nothing about the others.
     pub(in crate::detector) fn end_isolation(&mut self, cx: &mut Context<'_>, base: &mut Base<'_>) {
         if !std::mem::take(&mut self.reach.reaches_nobody) {
             return;
         }
         let own = cx.table.own_id();
         let peers = cx.table.live().map(|record| record.id()).filter(|id| *id != own);
+        self.require_acks(cx, base, peers);
         if cx.has_observers() {
-            peers.for_each(|id| base.records.await_ack(cx.now, id));
             self.recheck(cx, base, cx.now, RECHECKS_PER_PERIOD);
-        } else {
-            base.conclusions.extend(peers.map(Conclusion::Reachable));
         }
     }
 
-    /// All links are forgotten, and taken for good.
-    pub(super) fn assume_all_reachable(&mut self, base: &mut Base<'_>) {
-        for id in base.records.select(MemberRecord::is_unreachable) {
-            self.change_reach(base, id, |records| records.forget(id));
+    /// Keeps each of these unreachable members so until its own ack. The detectors `swim` and
+    /// `lifeguard` do not track links, and fail silent members instead.
+    pub(super) fn require_acks(
+        &self,
+        cx: &Context<'_>,
+        base: &mut Base<'_>,
+        members: impl IntoIterator<Item = MemberId>,
+    ) {
+        for id in members {
+            if cx.has_observers() {
+                base.records.await_ack(cx.now, id);
+            } else if !self.reach.reaches_nobody {
+                base.conclude(Conclusion::Reachable(id));
+            }
         }
     }
 

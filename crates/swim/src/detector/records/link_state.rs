@@ -13,8 +13,8 @@
 //! ```
 //! One ack of the member itself ends any silence. Another member's vouch ends only a `Waiting` one.
 //! A silence is overdue at once (`await_ack`) after this node was isolated, after an unreachable
-//! member has changed its address, and on a cut link that nothing else would ping.
-//! `../links/silence.rs` sends the pings.
+//! member has changed its address or the parameters have changed, and on a cut link that nothing
+//! else would ping. `../links/silence.rs` sends the pings.
 //!
 //! # Quality
 //! ```text
@@ -33,9 +33,9 @@
 //! was lost, a second measurement must get five acks too.
 //!
 //! # Outside this type
-//! The state is dropped if the member restarts or is no longer live, and if the detector settings
-//! change. A node that has been isolated for D shows all members as unreachable, whatever their
-//! links' states (`../links/reach.rs`).
+//! The state is dropped if the member restarts or is no longer live, and if the cluster changes to
+//! another detector. A node that has been isolated for D shows all members as unreachable,
+//! whatever their links' states (`../links/reach.rs`).
 
 use headcount_state::Time;
 

@@ -1,5 +1,8 @@
 //! Contact: whether this node hears another host, and whether that host answers its pings.
 //!
+//! A relay's nack counts as an ack here. After a partition, `lifeguard` can spend more than three
+//! detection times on probes of lost members, and the peers on its own side then send only nacks.
+//!
 //! An agent that hears its own sessions is never [isolated](super::isolation). Among many sessions,
 //! it can also go for periods without probing another host. So such an agent pings other hosts
 //! before their silence, or their lack of acks, counts. Other nodes send no further pings, which
@@ -56,10 +59,15 @@ impl HostContact {
     pub(crate) fn ack_arrived(&mut self, shared: &SharedState, ack: &Ack, sent: Option<Time>) {
         let sent = sent.or_else(|| shared.pings.expired_sent_at(ack.nonce));
         let round = self.pings.iter().find(|(nonce, _)| *nonce == ack.nonce);
-        if let Some(sent) = sent.or(round.map(|(_, sent)| *sent))
-            && shared.table.is_peer(ack.responder.id)
-            && !is_own_session(shared, ack.responder.id)
-        {
+        if let Some(sent) = sent.or(round.map(|(_, sent)| *sent)) {
+            self.ping_answered(shared, ack.responder.id, sent);
+        }
+    }
+
+    /// A member has answered the ping that was `sent` then: with an ack, or as a relay with a nack.
+    /// Either shows that messages pass in both directions.
+    pub(crate) fn ping_answered(&mut self, shared: &SharedState, member: MemberId, sent: Time) {
+        if shared.table.is_peer(member) && !is_own_session(shared, member) {
             self.acked = self.acked.max(sent);
             self.detection_time = shared.config.detection_time;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::net::{self, Net, config, id};
 use headcount_state::{Claim, MemberId, OwnAttributes, Reason, Status, Update, Version};
-use headcount_swim::{Detector, Engine, Event, Member};
+use headcount_swim::{Config, Detector, Engine, Event, Member};
 use headcount_wire::Body;
 
 fn secs(secs: u64) -> Duration {
@@ -314,4 +314,26 @@ fn a_change_to_a_detector_that_tracks_no_links_makes_a_member_reachable() {
     set_parameters(&mut net, Detector::Lifeguard, config().detection_time);
     assert!(member(&mut net, 2, 6).is_serving());
     assert_eq!(reachable_events(&net, 2), 1);
+}
+
+#[test]
+fn the_small_side_of_a_partition_gets_answers_while_lifeguard_probes_the_other_side() {
+    let lifeguard = Config { detector: Detector::Lifeguard, ..config() };
+    let mut net = Net::converged(6, &lifeguard);
+    net.streams_hang = true;
+    for partition in 0..2 {
+        net.passes = Box::new(|from, to| (from < 2) == (to < 2));
+        for _ in 0..60 {
+            net.run(secs(1));
+            for at in 0..2 {
+                let unanswered = net.now.since(net.engine(at).host_acked());
+                let limit = lifeguard.detection_time * 3;
+                assert!(unanswered < limit, "{unanswered:?} at {at} in partition {partition}");
+            }
+        }
+
+        net.passes = Box::new(|_, _| true);
+        net.run(secs(120));
+        assert!((0..6).all(|at| net.count(at, Status::Alive) == 6));
+    }
 }

@@ -1,11 +1,14 @@
 //! Histories that chance rarely draws.
 
+use std::time::Duration;
+
 use headcount::config::Detector;
+use tokio::time::Instant;
 
 use super::setup::Setup;
 use super::steps::Step;
 use super::world::{Link, World};
-use super::{DETECTION, PERIOD, SETTLE, in_virtual_time};
+use super::{DETECTION, PERIOD, SAMPLE, SETTLE, in_virtual_time};
 
 /// Each step is followed by a gap in seconds.
 #[test]
@@ -59,4 +62,39 @@ fn a_node_without_wills_doubts_behind_a_rejecting_firewall() {
             assert!(world.wrong.is_empty(), "{:#?}", world.log);
         });
     }
+}
+
+/// The shortest silence that ends contact is that of an isolation, three periods.
+#[test]
+fn the_small_side_of_a_partition_does_not_doubt_while_it_hears_a_peer() {
+    for seed in headcount_tiers::seeds(0..5, 300) {
+        let silences = in_virtual_time(silences_in_doubt_with_lifeguard(seed));
+        assert!(silences.iter().all(|it| *it >= 3 * PERIOD), "seed {seed}: {silences:?}");
+    }
+}
+
+/// Records a fault of `docs/known-faults.md`. Remove both once this test fails.
+#[test]
+fn lifeguard_still_doubts_if_its_only_peer_is_silent_for_a_stretched_period() {
+    assert!(!in_virtual_time(silences_in_doubt_with_lifeguard(3)).is_empty());
+}
+
+/// Cuts two hosts off from four. For each sample in which one of the two doubts, returns how long
+/// that host has not heard a peer.
+async fn silences_in_doubt_with_lifeguard(seed: u64) -> Vec<Duration> {
+    let setup = Setup { seeds: 6, ..Setup::new(6, Detector::Lifeguard) };
+    let mut world = World::new(seed, setup).await;
+    let side = vec![2, 3, 4, 5];
+    world.take(Step::Cut { side, outward: Link::Drops, inward: Link::Drops }).await;
+
+    let mut silences = Vec::new();
+    let end = Instant::now() + SETTLE + DETECTION;
+    while Instant::now() < end {
+        world.wait(SAMPLE).await;
+        for node in [world.node(0), world.node(1)].into_iter().filter(|it| it.doubt().is_some()) {
+            let heard = node.contacts().all().into_iter().map(|(_, contact)| contact.heard).max();
+            silences.push(heard.map_or(Duration::MAX, |at| node.elapsed(at)));
+        }
+    }
+    silences
 }

@@ -24,7 +24,7 @@ pub enum MemberEnd {
 }
 
 impl Engine {
-    /// When the latest ping was sent that another host has acknowledged.
+    /// When the latest ping was sent that another host has answered, with an ack or a nack.
     pub fn host_acked(&self) -> Time {
         self.host_contact.acked()
     }

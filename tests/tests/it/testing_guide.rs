@@ -1,4 +1,4 @@
-//! The examples of `docs/testing.md`, which are tests themselves.
+//! The testing examples of `docs/embedding.md`, which are tests themselves.
 
 #![deny(unused_must_use)]
 

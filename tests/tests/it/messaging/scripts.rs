@@ -8,7 +8,7 @@ use headcount_tests::{eventually, in_namespace, program, skip};
 
 use super::{Site, finish};
 
-const GUIDE: &str = include_str!("../../../../docs/messaging.md");
+const GUIDE: &str = include_str!("../../../../docs/state.md");
 
 /// Prints all that Serf gives to a handler. Lamport times differ, so only their form is compared.
 const SERF_HANDLER: &str = r#"
@@ -31,7 +31,8 @@ fn the_recipes_of_the_guide_work_without_privileges() {
     let a = site.agent("a", &[], &["--tag", "role=web"]);
     let _b = site.agent("b", &[&a], &[]);
     let app = site.path("app");
-    let blocks = GUIDE.split("```sh\n").skip(1).filter_map(|text| text.split("```").next());
+    let (_, section) = GUIDE.split_once("## Events and queries\n").unwrap();
+    let blocks = section.split("```sh\n").skip(1).filter_map(|text| text.split("```").next());
     let blocks: Vec<_> =
         blocks.map(|it| it.replace("/srv/app", &app.display().to_string())).collect();
     let shell = |agent: &str, start: &str| {

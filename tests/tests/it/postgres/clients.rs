@@ -1,10 +1,11 @@
-//! Follows docs/postgres-clients.md. Needs the role `shop`, and [`SETTING`] in the configuration.
+//! Follows the client recipes of docs/postgres.md. Needs the role `shop`, and [`SETTING`] in the
+//! configuration.
 
 use headcount_tests::skip;
 
 use super::group::{Group, NAMES, until};
 
-const PAGE: &str = include_str!("../../../../docs/postgres-clients.md");
+const PAGE: &str = include_str!("../../../../docs/postgres.md");
 
 pub(super) const SETTING: &str = "ON_PRIMARY=pgbouncer-hook";
 

@@ -4,7 +4,7 @@
 Needs root, iproute2 and nftables. Everything runs on loopback addresses in a new network namespace.
 """
 
-# docs/sharding.md has the results. Each run gives the time of the job that was affected for longest.
+# docs/measurements/ownership.md has the results. Each run gives the time of the job that was affected for longest.
 #
 # A job starts when a worker prints it. The example prints nothing when a job ends. So a job ends with the signal to its
 # worker, or when `headcount view` first shows the change that takes the job away. That command takes a moment, so the

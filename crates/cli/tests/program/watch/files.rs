@@ -181,4 +181,10 @@ fn the_last_member_leaves_the_file_when_it_is_drained_or_evicted_and_stays_when_
     run(&c, &["leave", "--yes"]);
     eventually("the file is kept", || reports() > before);
     assert_eq!(folder.read("list"), "[c]");
+
+    // A new watcher keeps it too, although the view also has a member that is evicted.
+    folder.write("other", "[c]");
+    let flags = flags.replace("--write list", "--write other") + " --once --timeout 2s";
+    folder.watch(&flags, "").wait();
+    assert_eq!(folder.read("other"), "[c]");
 }

@@ -30,7 +30,7 @@ fn an_error_at_the_start_is_one_json_line_at_any_log_level() {
         (&[][..], in_use.as_str(), "--bind: cannot listen"),
         (&[], "--period soon --log-format=json", "--period"),
         (&[], &config, "line 2"),
-        (&json, "--ticket-file /no/such/file", "/no/such/file"),
+        (&json, "--ticket-file /no/such/file", "--ticket-file: /... cannot be read"),
         (&[("HEADCOUNT_PERIOD", "soon")], "--log-format json", "HEADCOUNT_PERIOD"),
     ] {
         let ended = agent(variables, flags);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use axum::body::Bytes;
 use headcount::Name;
 use headcount::store::Key;
 use tokio::sync::watch;
@@ -13,7 +14,6 @@ use tokio::time::{Instant, sleep};
 
 use super::feed::{Changes, EventId, Feed};
 use super::pieces::Pieces;
-use super::state_changes::MemberKeys;
 use crate::api::state::{KeyChange, KeyValue};
 
 /// A feed goes on for this time after its last reader, who may want to resume.
@@ -25,6 +25,14 @@ const UNREAD_MAX: usize = 256;
 
 /// A key, and the member that wrote it. Keys of shared maps have none.
 pub(super) type KeyId = (Option<Name>, Key);
+
+/// All keys after the recorded changes. The store cannot tell which keys a member had before it
+/// failed or restarted.
+pub(super) type Keys = BTreeMap<KeyId, Bytes>;
+
+/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is
+/// being sent.
+pub(super) type MemberKeys = Arc<Mutex<Arc<Keys>>>;
 
 /// The keys of a feed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

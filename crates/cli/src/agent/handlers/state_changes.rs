@@ -1,8 +1,7 @@
 //! `GET /v1/state-changes`: how the keys of members change, as server-sent events.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
 use axum::extract::{Query, State};
@@ -15,7 +14,9 @@ use tokio::sync::watch;
 use super::App;
 use super::error::Refusal;
 use super::feed::{Changes, EventId, Source};
-use super::key_feeds::{KeyId, Recorder, Selection, Subscribers, change_event, snapshot_event};
+use super::key_feeds::{
+    KeyId, Keys, MemberKeys, Recorder, Selection, Subscribers, change_event, snapshot_event,
+};
 use super::pieces::Pieces;
 use super::state::PrefixQuery;
 use crate::api::state::{KeyChange, KeyValue};
@@ -44,14 +45,6 @@ pub(super) async fn state_changes(
     let recorder = Arc::clone(&shared.recorder);
     shared.feed.follow(&app, &headers, FollowedKeys { recorder, prefix })
 }
-
-/// All keys after the recorded changes. The store cannot tell which keys a member had before it
-/// failed or restarted.
-type Keys = BTreeMap<KeyId, Bytes>;
-
-/// Large snapshots share the inner `Arc`. A change copies the keys only while such a snapshot is
-/// being sent.
-pub(super) type MemberKeys = Arc<Mutex<Arc<Keys>>>;
 
 /// Follows the keys of all members.
 fn record(store: &Store) -> Recorder {

@@ -29,7 +29,10 @@ fn store(own: &str) -> Store {
 }
 
 fn heap_bytes(fill: impl FnOnce(&mut Store)) -> usize {
-    let mut store = store("a");
+    growth_bytes(store("a"), fill)
+}
+
+fn growth_bytes(mut store: Store, fill: impl FnOnce(&mut Store)) -> usize {
     let counted = allocation_counter::measure(|| fill(&mut store));
     (counted.bytes_current + counted.count_current * BLOCK_OVERHEAD_BYTES) as usize
 }
@@ -62,13 +65,14 @@ fn full_maps_take_the_documented_memory() {
 
 #[test]
 fn deletions_take_the_documented_memory() {
-    let bytes = heap_bytes(|store| {
-        assert!((0..800_000 / SCALE).all(|number| put(store, number, None)));
-        let kept =
-            (0..800_000 / SCALE).filter_map(|it| store.held_entry(&map(), &format!("job-{it:06}")));
-        assert!(kept.count() * SCALE >= 360_000, "fewer would let deleted entries return");
+    // At full size, because the log of dropped keys has a fixed size, which scaling would multiply.
+    let store = Store::new(Time::ZERO, &name("a"), Instance::MIN, Limits::default(), 1);
+    let bytes = growth_bytes(store, |store| {
+        assert!((0..800_000).all(|number| put(store, number, None)));
+        let kept = (0..800_000).filter_map(|it| store.held_entry(&map(), &format!("job-{it:06}")));
+        assert!(kept.count() >= 360_000, "fewer would let deleted entries return");
     });
-    assert_about(bytes * SCALE, DELETIONS_MIB);
+    assert_about(bytes, DELETIONS_MIB);
 }
 
 #[test]

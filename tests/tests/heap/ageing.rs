@@ -24,6 +24,10 @@ const GUEST: &str = "guest";
 /// ended processes.
 const CACHE_BYTES: i64 = 32 << 10;
 
+/// With a fanout of one, about one tag in twenty needs more than one gossip interval, however old
+/// the cluster is. So a single write says little.
+const TIMED_WRITES: usize = 5;
+
 #[derive(Clone, Copy)]
 struct Plan {
     mode: GossipMode,
@@ -59,6 +63,7 @@ struct Ageing {
     cluster: Cluster,
     plan: Plan,
     restarts: u32,
+    writes: u32,
 }
 
 fn paused_runtime() -> Runtime {
@@ -71,7 +76,7 @@ fn key(number: u32) -> String {
 
 impl Ageing {
     async fn start(plan: Plan) -> Ageing {
-        let mut ageing = Ageing { cluster: Cluster::new(1), plan, restarts: 0 };
+        let mut ageing = Ageing { cluster: Cluster::new(1), plan, restarts: 0, writes: 0 };
         for name in LASTING {
             ageing.add(name, name).await;
         }
@@ -131,8 +136,9 @@ impl Ageing {
         time
     }
 
-    async fn write(&self) -> Duration {
-        let (writer, value) = (self.cluster.node("n1"), self.restarts.to_string());
+    async fn write(&mut self) -> Duration {
+        self.writes += 1;
+        let (writer, value) = (self.cluster.node("n1"), self.writes.to_string());
         let map = |node: &Node| node.store().map("brief", Some(self.plan.period * 60));
         writer.set_tag("tag", &value).await.unwrap();
         writer.store().set("key", value.clone()).unwrap();
@@ -158,8 +164,15 @@ impl Ageing {
         time
     }
 
-    async fn write_and_restart(&mut self, ending: Ending) -> [Duration; 3] {
-        let spread = self.write().await;
+    /// The first time is the median of the writes.
+    async fn write_and_restart(&mut self, writes: usize, ending: Ending) -> [Duration; 3] {
+        let mut spreads = Vec::new();
+        for _ in 0..writes {
+            sleep(self.plan.period).await;
+            spreads.push(self.write().await);
+        }
+        spreads.sort();
+        let spread = spreads[writes / 2];
         let detection = self.end(RESTARTING, RESTARTING, ending).await;
         self.restarts += 1;
         [spread, detection, self.join(RESTARTING, RESTARTING).await]
@@ -171,7 +184,7 @@ impl Ageing {
             let name = format!("guest{visit}");
             self.join(GUEST, &name).await;
             self.cluster.node(GUEST).store().set("key", "x").unwrap();
-            self.write_and_restart(ending).await;
+            self.write_and_restart(1, ending).await;
             self.end(GUEST, &name, ending).await;
             sleep_until(start + duration * visit / visits).await;
         }
@@ -197,7 +210,7 @@ impl Ageing {
         }
         let mut times = Vec::new();
         for ending in ENDINGS {
-            times.push(self.write_and_restart(ending).await);
+            times.push(self.write_and_restart(TIMED_WRITES, ending).await);
         }
         Examination { arrivals, times }
     }

@@ -16,8 +16,8 @@ use crate::client::Client;
 use crate::network::Network;
 use crate::published::{compare_lists, publish};
 use crate::shared::SharedState;
-use crate::start::{StartError, VoterFile};
 use crate::voter::Voter;
+use crate::voter_file::{StartError, VoterFile};
 use crate::voters::Voters;
 
 /// How often a voter's problem and groups are published.

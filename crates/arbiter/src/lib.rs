@@ -40,6 +40,7 @@ mod start;
 mod state;
 mod storage;
 mod voter;
+mod voter_file;
 mod voters;
 
 pub use client::Client;
@@ -47,6 +48,6 @@ pub use elections::Elections;
 pub use network::Network;
 pub use problem::VoterProblem;
 pub use published::{published_group, published_groups};
-pub use start::StartError;
 pub use voter::Voter;
+pub use voter_file::StartError;
 pub use voters::{Voters, WrongCount};

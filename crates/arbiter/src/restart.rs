@@ -14,7 +14,7 @@ use crate::network::Network;
 use crate::problem::VoterProblem;
 use crate::running::Running;
 use crate::shared::SharedState;
-use crate::start::reopen;
+use crate::voter_file::reopen;
 
 /// The bounds of the exponential backoff between two attempts to start a stopped voter.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -284,7 +284,7 @@ mod tests {
     async fn only_the_own_file_is_opened_again() {
         let (voters, folder) = (Voters::new(["a"]).unwrap(), tempfile::tempdir().unwrap());
         let voter = Voter::start("a", voters, folder.path(), Alone).await.unwrap();
-        let reopen = |id| crate::start::reopen(&voter.0.disk, id).is_ok();
+        let reopen = |id| crate::voter_file::reopen(&voter.0.disk, id).is_ok();
         assert!(!reopen(voter.0.id ^ 1) && reopen(voter.0.id));
         let files = || Vec::from_iter(folder.path().read_dir().unwrap().flatten());
         files().iter().for_each(|file| std::fs::remove_file(file.path()).unwrap());

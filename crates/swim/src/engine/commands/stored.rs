@@ -1,12 +1,14 @@
 //! What the engine gives to a state file, and takes from one.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use headcount_state::{Life, MemberId, Name, Time, Version};
-use headcount_wire::{Ban, Facts, Parameters};
+use headcount_state::{Attributes, Claim, Life, MemberId, Name, Status, Time, Update, Version};
+use headcount_wire::{Ban, Facts, PROTOCOL, Parameters};
 
 use crate::engine::Engine;
+use crate::engine::upkeep::missing::unknown_life;
 use crate::facts::members::lists_missing;
 use crate::facts::whole_list;
 use crate::shared::hosts::is_session;
@@ -127,6 +129,25 @@ impl Engine {
         }
         members.into_iter().for_each(|member| self.restore_member(member));
         replacements.into_iter().for_each(|it| self.view.replacements.restore_decision(it));
+    }
+
+    fn restore_member(&mut self, member: StoredMember) {
+        let StoredMember { name, address, zone, version, missing_for } = member;
+        let age = missing_for.unwrap_or_default();
+        let Some(life) = version.map(|it| it.life()).or(unknown_life()) else { return };
+        let version = Version::new(life, version.map_or(0, |it| it.incarnation()), Status::Failed);
+        let claim = Claim { id: name.id(), version, over: None };
+        let attributes = Attributes { zone, ..Attributes::new(name, address, life, PROTOCOL) };
+        // Peers would refuse the whole frame that has invalid attributes.
+        if attributes.check().is_ok() {
+            let attributes = Some(Arc::new(attributes.with_digest()));
+            self.facts.confirmation.recalled.push(Update {
+                attributes,
+                age,
+                ..Update::claim(claim)
+            });
+            self.view.replacements.restore(claim.id, age.is_zero());
+        }
     }
 
     fn restore_facts(&mut self, now: Time, stored: StoredFacts) {

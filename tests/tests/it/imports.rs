@@ -17,7 +17,8 @@ crates/swim/src
     config logging optional_time stats timers transport
 
 crates/swim/src/engine
-    incoming outgoing commands queries upkeep
+    incoming outgoing commands queries
+    upkeep
     apply
 
 crates/swim/src/detector
@@ -61,7 +62,7 @@ crates/node/src/streams
 
 crates/store/src
     subscription
-    map_watch watch
+    map_cursor map_watch watch
     store
     news
     message
@@ -71,11 +72,11 @@ crates/store/src
 
 crates/arbiter/src
     elections
-    published start
-    voter
+    start
+    restart voter
     client hand_over lost_logs members progress
     lag leader
-    shared
+    published shared voter_file
     running
     dialer storage
     disk
@@ -89,11 +90,11 @@ crates/cli/src
     agent commands lead messaging report sim watch
     client filter runner
     show
-    assessment
+    assessment tag
     api
     output
     child log_queue signals
-    failure input main tag version
+    failure input main version
 
 crates/failover/src
     service watch

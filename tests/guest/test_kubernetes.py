@@ -120,8 +120,10 @@ def test_an_application_of_another_user_keeps_its_session_in_the_sidecar(peer):
 
     body = '{"ttl": "5m"}'
     request = f"PUT /v1/sessions/worker HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+    # nc closes its sending side at the end of its input, which would cancel the request.
+    client = "sh -c '(busybox cat; sleep 10) | nc 127.0.0.1 7947'"
     for _ in ("start", "renewal"):
-        answer = kubectl(f"{application} nc 127.0.0.1 7947", input=request.encode())
+        answer = kubectl(f"{application} {client}", input=request.encode())
         assert answer.split()[1].startswith("20"), answer
         eventually(lambda: any(name.endswith("worker") for name in peer.alive()))
     kubectl("delete deployment billing")

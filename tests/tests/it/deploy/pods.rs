@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::deploy::kubernetes::documents;
 
-/// What the pods of a Kubernetes cluster share: the secret, and the addresses of the name
-/// `headcount`.
+/// The secret that the pods of a Kubernetes cluster share, and the addresses that the name
+/// `headcount` has for each pod.
 struct Cluster {
     files: TempDir,
 }
@@ -25,24 +25,26 @@ impl Cluster {
             .output()
             .expect("the program runs");
         fs::write(files.path().join("ticket"), ticket.stdout).expect("a file");
-        let cluster = Cluster { files };
-        cluster.resolve(&[]);
-        cluster
+        Cluster { files }
     }
 
-    fn hosts(&self) -> PathBuf {
-        self.files.path().join("hosts")
+    fn hosts(&self, pod: &str) -> PathBuf {
+        self.files.path().join(format!("hosts-{pod}"))
     }
 
-    fn resolve(&self, addresses: &[&str]) {
+    /// Sets the addresses of the name for the pods at the addresses `pods`.
+    fn resolve(&self, pods: &[&str], addresses: &[&str]) {
         let lines: String = addresses.iter().map(|ip| format!("{ip} headcount\n")).collect();
-        fs::write(self.hosts(), lines).expect("a file");
+        for pod in pods {
+            fs::write(self.hosts(pod), &lines).expect("a file");
+        }
     }
 
     /// Starts a container of a manifest, as the pod `name` at `address`.
     fn start(&self, host: &Host, container: &Value, name: &str, address: &str) -> Agent {
         let mut mount = host.command("mount");
-        let mounted = mount.arg("--bind").args([&self.hosts(), Path::new("/etc/hosts")]).status();
+        let mounted =
+            mount.arg("--bind").args([&self.hosts(address), Path::new("/etc/hosts")]).status();
         assert!(mounted.expect("mount runs").success());
         let secret = self.files.path().display().to_string();
         let argument = |argument: &Value| {
@@ -92,15 +94,16 @@ fn pods_find_each_other_and_return_at_another_address() {
         ]);
 
         // Pods that start at once may find only themselves at first, and begin a cluster each.
-        cluster.resolve(&["10.99.0.1"]);
+        cluster.resolve(&["10.99.0.1"], &["10.99.0.1"]);
         let _first = cluster.start(&first, agent, "headcount-0", "10.99.0.1");
         eventually("the first is ready", || is_ready(agent, "10.99.0.1"));
-        cluster.resolve(&["10.99.0.2"]);
+        cluster.resolve(&["10.99.0.2"], &["10.99.0.2"]);
         let mut pod = cluster.start(&second, agent, "headcount-1", "10.99.0.2");
         eventually("the second is ready", || is_ready(agent, "10.99.0.2"));
         assert_eq!(member(&first, "headcount-1"), Value::Null);
 
-        cluster.resolve(&["10.99.0.1", "10.99.0.2", "10.99.0.3"]);
+        let pods = ["10.99.0.1", "10.99.0.2", "10.99.0.3"];
+        cluster.resolve(&pods, &pods);
         let _sidecar = cluster.start(&third, beside, "orders-7d4f", "10.99.0.3");
         eventually("all are in one cluster", || {
             let is_alive = |name| member(&first, name)["status"] == "alive";
@@ -110,7 +113,8 @@ fn pods_find_each_other_and_return_at_another_address() {
         pod.signal("TERM");
         assert!(pod.wait().success());
         eventually("the pod has left", || member(&first, "headcount-1")["status"] == "left");
-        cluster.resolve(&["10.99.0.1", "10.99.0.4", "10.99.0.3"]);
+        let pods = ["10.99.0.1", "10.99.0.4", "10.99.0.3"];
+        cluster.resolve(&pods, &pods);
         let _pod = cluster.start(&other, agent, "headcount-1", "10.99.0.4");
         eventually("it is back at another address", || {
             let member = member(&first, "headcount-1");
@@ -154,7 +158,7 @@ fn probes_reach_pods_of_every_ip_family() {
             &sidecar[0]["spec"]["template"]["spec"]["initContainers"][0],
         ] {
             for (host, addresses) in pods {
-                cluster.resolve(&addresses[..1]);
+                cluster.resolve(&addresses[..1], &addresses[..1]);
                 let _pod = cluster.start(host, container, "headcount-0", addresses[0]);
                 for address in addresses {
                     eventually(address, || kubelet.enter(|| is_ready(container, address)));

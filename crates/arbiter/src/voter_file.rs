@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use headcount::files;
+use headcount::replace;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use serde::{Deserialize, Serialize};
@@ -163,7 +163,7 @@ enum Opened {
 fn open(file: &Path, new: &Identity) -> Result<Opened, redb::Error> {
     const FORMAT_KEY: &str = "format";
     let directory = file.parent().unwrap_or(Path::new(""));
-    let target = files::resolve(directory)?;
+    let target = replace::resolve(directory)?;
     // Not the target: a link to nothing may lead to a disk that is not mounted.
     std::fs::create_dir_all(directory)?;
     let disk = Disk::open(&target.join(FILE_NAME))?;

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use headcount::files;
+use headcount::replace;
 use headcount::text::escape_controls_except;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 use serde::Serialize;
@@ -67,15 +67,15 @@ pub(crate) fn secret_line(text: &str) -> Result<(), Failure> {
 /// Writes a file that the user has named. Root does not follow a link that another user has planted.
 ///
 /// # Errors
-/// The file cannot be written, or [`files::resolve`] refuses its link.
+/// The file cannot be written, or [`replace::resolve`] refuses its link.
 pub(crate) fn file(path: &Path, text: &str) -> io::Result<()> {
     // `/dev/stdout` may lead to a pipe, which has no path. No user can plant a link in these folders.
     let folders = ["/dev", "/dev/fd", "/proc/self/fd"].map(|folder| Some(Path::new(folder)));
     if folders.contains(&path.parent()) {
         return fs::write(path, text);
     }
-    let target = files::resolve(path)?;
-    files::open_resolved(&target, File::options().write(true).create(true).truncate(true))?
+    let target = replace::resolve(path)?;
+    replace::open_resolved(&target, File::options().write(true).create(true).truncate(true))?
         .write_all(text.as_bytes())
 }
 

@@ -35,16 +35,15 @@ crates/node/src
     testing
     start
     driver
-    streams inspector
-    builder metrics ownership view
-    node
-    history join keys state_file store
-    discovery rpc
-    shared
-    problem
-    listing note presence quorum random transport
-    error lookup
-    clock doubt files release stats task text voters
+    net
+    status ownership
+    handle
+    store
+    files rpc seeds
+    published
+    diagnosis
+    presence transport
+    base
 
 crates/node/src/rpc
     client
@@ -56,7 +55,7 @@ crates/node/src/rpc
     admission service
     answer_times backlog progress
 
-crates/node/src/streams
+crates/node/src/net/streams
     incoming outgoing
     faults inspections unauthenticated
 

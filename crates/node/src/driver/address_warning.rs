@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use headcount_state::Time;
 use headcount_swim::Engine;
 
-use crate::problem::LogFields;
-use crate::problem::diagnosis::of_own_address;
-use crate::shared::Shared;
+use crate::diagnosis::LogFields;
+use crate::diagnosis::rules::of_own_address;
+use crate::published::Shared;
 
 /// A peer reports a member after this many periods without contact. So an earlier report is about
 /// the previous address or process.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use crate::problem::{Problem, ProblemKind, ProblemReporter};
+use crate::diagnosis::{Problem, ProblemKind, ProblemReporter};
 
 /// Congestion is a problem once messages have been withheld for this many periods, and ends after
 /// as many without.
@@ -44,7 +44,7 @@ impl CongestionWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::problem::ReportedProblems;
+    use crate::diagnosis::ReportedProblems;
 
     #[test]
     fn only_lasting_congestion_is_a_problem_and_it_ends_by_itself() {

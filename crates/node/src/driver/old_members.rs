@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headcount_state::{MemberId, Name};
 use headcount_swim::Members;
 
-use crate::problem::{ProblemReporter, old_release};
+use crate::diagnosis::{ProblemReporter, old_release};
 
 #[derive(Debug)]
 pub(super) struct OldMembers {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use headcount_swim::{Config, Electorate};
 use tokio::time::Instant;
 
-use crate::clock::period_tolerance;
+use crate::base::clock::period_tolerance;
 
 /// With a long period, the window still opens this soon after the last report.
 const OPENS_MAX: Duration = Duration::from_secs(1);

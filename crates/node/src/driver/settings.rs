@@ -3,8 +3,8 @@
 
 use headcount_swim::{Config, Detector, Engine};
 
-use crate::builder::Builder;
-use crate::problem::{Problem, ProblemKind, ProblemReporter, ReportedProblems};
+use crate::diagnosis::{Problem, ProblemKind, ProblemReporter, ReportedProblems};
+use crate::handle::builder::Builder;
 
 #[derive(Debug)]
 pub(crate) struct SettingsWatch {

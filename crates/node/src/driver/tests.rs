@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::*;
-use crate::clock::WallClock;
+use crate::base::clock::WallClock;
 use crate::start::NewProcess;
 use crate::testing::{Cluster, Memory, Network, freeze};
 use crate::{Builder, Node};

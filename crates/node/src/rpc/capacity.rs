@@ -10,8 +10,8 @@ use std::sync::{Mutex, PoisonError};
 
 use headcount_wire::Request;
 
-use crate::problem::{Problem, ProblemKind, RecurringFault, ReportedProblems};
-use crate::stats::CallStats;
+use crate::base::stats::CallStats;
+use crate::diagnosis::{Problem, ProblemKind, RecurringFault, ReportedProblems};
 
 /// The name of the voters' service, in the agent and in all examples of every release.
 const VOTER_SERVICE: &str = "arbiter";

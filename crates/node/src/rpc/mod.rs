@@ -17,7 +17,7 @@ pub(crate) mod progress;
 pub(crate) mod request;
 pub(crate) mod service;
 
-use crate::problem::ReportedProblems;
+use crate::diagnosis::ReportedProblems;
 use capacity::Overload;
 use in_flight::RunningCalls;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::runtime::{self, Handle};
 use tokio::sync::oneshot;
 
-use crate::task::boxed;
+use crate::base::task::boxed;
 
 /// How long the ending thread waits for a name lookup, which cannot be cancelled.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(100);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use headcount_state::{Name, rough_duration};
 use headcount_store::Lag;
 
-use crate::problem::{Problem, ProblemKind};
+use crate::diagnosis::{Problem, ProblemKind};
 use crate::store::downloads::Progress;
 
 /// Catching up for this long is a problem. A new cluster needs about half as long.

@@ -8,8 +8,8 @@ use headcount_store::{Message, Update};
 use headcount_wire::{Request, decode_store_message, encode_store_message};
 use tokio::sync::mpsc;
 
+use crate::published::command::Command;
 use crate::rpc::client::{Delivery, Requester};
-use crate::shared::command::Command;
 use crate::transport::meter::Meter;
 
 /// A larger request is a transfer, whose timeout follows its progress.

@@ -12,9 +12,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::problem::{Problem, ProblemKind};
-use crate::shared::Shared;
-use crate::shared::events::Events;
+use crate::diagnosis::{Problem, ProblemKind};
+use crate::published::Shared;
+use crate::published::events::Events;
 use crate::store::{Store, behind};
 
 /// The timer when nothing is due. A timer cannot wait for ever.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use tokio::net::TcpStream;
 
-use crate::error::NodeError;
+use crate::base::error::NodeError;
 use crate::transport::{Tcp, Transport, Udp};
 
 /// The transports that a node opens by itself. One type, so that the driver is compiled once.

@@ -10,7 +10,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
-use crate::error::NodeError;
+use crate::base::error::NodeError;
 use crate::transport::port_probe::{self, Diverted};
 use crate::transport::{Inbox, Transport};
 
@@ -360,9 +360,9 @@ mod tests {
 
         assert!(!bounded(udp.refuses_datagrams(udp.local())).await);
         drop(other);
-        let (own, problems) = (udp.local(), crate::problem::ReportedProblems::default());
+        let (own, problems) = (udp.local(), crate::diagnosis::ReportedProblems::default());
         udp.diverted.push(Ok((b"ack".to_vec(), own)));
-        let mut endpoint = crate::driver::endpoint::Endpoint::new(udp, &problems);
+        let mut endpoint = crate::net::endpoint::Endpoint::new(udp, &problems);
         assert_eq!(endpoint.receive(&mut [0; 16]), Some((3, own)));
         assert_eq!((endpoint.stats.receive_errors, problems.list().len()), (1, 0));
     }

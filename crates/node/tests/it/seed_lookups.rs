@@ -27,7 +27,6 @@ async fn a_node_that_loses_its_peers_does_not_wait_for_the_next_slow_lookup() {
     let lines = logged(Level::DEBUG, lose_peer).await;
     let of_b = lines.iter().filter(|line| line["span"]["node"] == "b");
     let while_alone = of_b.skip_while(|line| line["problem"] != "alone");
-    let lookups =
-        while_alone.filter(|line| line["target"] == "headcount::discovery::seeds").count();
+    let lookups = while_alone.filter(|line| line["target"] == "headcount::seeds::resolver").count();
     assert!(lookups >= 3, "{lookups}");
 }

@@ -17,8 +17,8 @@ use tokio::sync::broadcast;
 
 use super::Publisher;
 use super::tests::publisher;
-use crate::shared::SharedEvent;
-use crate::shared::key_holders::takes_keys;
+use crate::published::SharedEvent;
+use crate::published::key_holders::takes_keys;
 
 const NODES: usize = 5;
 const FAULTS: usize = 30;

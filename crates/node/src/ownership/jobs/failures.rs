@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::problem::{Problem, ProblemKind, ProblemReporter};
-use crate::shared::JobCounts;
+use crate::diagnosis::{Problem, ProblemKind, ProblemReporter};
+use crate::published::JobCounts;
 
 /// A job is failing after this many failures in a row.
 const FAILURES_MIN: u32 = 3;

@@ -13,7 +13,7 @@ use headcount_wire::{decode_store_message, encode_store_message};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::files::{self, Draft};
+use crate::files::replace::{self, Draft};
 
 const VERSION: u32 = 1;
 
@@ -70,8 +70,8 @@ impl MapFile {
             metadata => _ = metadata?,
         }
         // A read-only disk still gives its maps.
-        let file = files::open_resolved(path, File::options().read(true).write(true))
-            .or_else(|_| files::open_resolved(path, File::options().read(true)))?;
+        let file = replace::open_resolved(path, File::options().read(true).write(true))
+            .or_else(|_| replace::open_resolved(path, File::options().read(true)))?;
         // Not every file system has locks.
         if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
             return Err(io::Error::other("another node uses it"));
@@ -109,7 +109,7 @@ impl MapFile {
         }
         let end = Some(draft.file.stream_position()?);
         let file = draft.commit()?;
-        let _ = files::sync_folder_of(path);
+        let _ = replace::sync_folder_of(path);
         Ok(Some(MapFile { file, header, end, must_be_kept: None, awaits_clock: false }))
     }
 
@@ -160,7 +160,7 @@ impl MapFile {
     pub(super) fn keep_copy(&mut self, path: &Path) -> io::Result<PathBuf> {
         let copy =
             |unused: &Path| fs::copy(path, unused).and_then(|_| File::open(unused)?.sync_all());
-        files::keep_as_unused(path, copy).inspect(|_| self.must_be_kept = None)
+        replace::keep_as_unused(path, copy).inspect(|_| self.must_be_kept = None)
     }
 
     /// Lets `write` add pages after the last whole one, and returns its result.

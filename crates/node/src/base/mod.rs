@@ -1,0 +1,10 @@
+//! What all other folders use, and what depends on none of them.
+
+pub(crate) mod clock;
+pub(crate) mod error;
+pub(crate) mod listing;
+pub(crate) mod random;
+pub mod release;
+pub mod stats;
+pub(crate) mod task;
+pub mod text;

@@ -5,11 +5,10 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use headcount_state::Time;
-use headcount_swim::Engine;
+use headcount_swim::{Engine, Members};
 
 use crate::diagnosis::LogFields;
 use crate::diagnosis::rules::of_own_address;
-use crate::published::Shared;
 
 /// A peer reports a member after this many periods without contact. So an earlier report is about
 /// the previous address or process.
@@ -30,7 +29,7 @@ pub(super) struct AddressWarning {
 }
 
 impl AddressWarning {
-    pub(super) fn check(&mut self, now: Time, engine: &Engine, shared: &Shared) {
+    pub(super) fn check(&mut self, now: Time, engine: &Engine, members: &Members) {
         let address = engine.table().own_attributes().address;
         self.current.take_if(|(known, _)| *known != address);
         let (_, since) = *self.current.get_or_insert((address, now));
@@ -40,12 +39,11 @@ impl AddressWarning {
             return;
         }
 
-        let members = shared.members();
         let Some(own) = members.shared(engine.table().own_id()) else { return };
         let mut reporters = own.unreachable_from().iter().filter_map(|id| engine.table().get(*id));
         let return_time = engine.config().period * RETURN_PERIODS;
         if reporters.any(|reporter| now.since(reporter.since) >= return_time)
-            && let Some(problem) = of_own_address(own, &members)
+            && let Some(problem) = of_own_address(own, members)
         {
             problem.log(LogFields::default());
             self.warned.truncate(ADDRESSES_MAX - 1);

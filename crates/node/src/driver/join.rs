@@ -10,7 +10,7 @@
 //!    the answer is not final, as when it shows that this node must advertise another address.
 //! 5. `handle_seed_answer` and `count_members` tell `presence/join.rs`, which decides when the join
 //!    is complete, or when this node founds a cluster instead.
-//! 6. The driver publishes the members, and then the readiness.
+//! 6. The driver publishes the members and the readiness together.
 
 use std::net::SocketAddr;
 
@@ -45,7 +45,7 @@ impl<T: Transport> Driver<T> {
         self.note_seeds(&resolved.configured);
         self.engine.set_seeds(resolved.all.clone());
         self.engine.set_configured_seeds(&resolved.configured);
-        if self.publisher.is_ready() {
+        if self.publisher.previous().presence.is_ready() {
             resolved.fresh.clear();
         }
         self.join_attempts.update_search(resolved);
@@ -138,11 +138,12 @@ impl<T: Transport> Driver<T> {
         self.answers.store.follow_found(self.engine.found());
     }
 
-    /// Counts the published members, so `members()` is complete once `ready()` returns.
+    /// Counts the members that this step publishes, so `members()` is complete once `ready()` returns.
     pub(super) fn count_members(&mut self, now: Time) {
         let live = self.engine.table().live_len();
         // An agent's own sessions do not show that it has found its cluster.
-        let seen = if !self.publisher.is_ready() && !self.answers.shared.knows_other_host() {
+        let was_ready = self.publisher.previous().presence.is_ready();
+        let seen = if !was_ready && self.publisher.members().other_hosts().next().is_none() {
             SeenMembers::Alone
         } else {
             // A node that is itself a session counts, together with its agent.

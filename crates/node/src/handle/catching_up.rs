@@ -1,7 +1,6 @@
 //! Whether a node has caught up since its start.
 
 use std::fmt;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Node;
@@ -75,7 +74,7 @@ impl Node {
         if let Some(problem) = old_release::among(&self.members()) {
             return Some(problem.text);
         }
-        if !self.inner.shared.knows_missing.load(Ordering::Acquire) {
+        if !self.inner.shared.read().knows_missing {
             return Some("it has not learned yet which members are missing".to_owned());
         }
         if let Ok(Some(note)) = self.execute(Command::UnheardSeeds).await {

@@ -1,5 +1,6 @@
 //! What operators change for the whole cluster: parameters, bans and missing members.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::Name;
@@ -208,7 +209,7 @@ impl Node {
 
     /// The names that are neither listed, nor peers from the state file, nor in the history.
     fn unknown_among(&self, names: &[String]) -> Vec<String> {
-        let missing = self.inner.shared.missing.load();
+        let missing = Arc::clone(&self.inner.shared.read().missing);
         let is_listed = |name: &&String| self.member(name).is_some() || missing.get(name).is_some();
         let mut unknown = Vec::from_iter(names.iter().filter(|name| !is_listed(name)).cloned());
         if !unknown.is_empty() {

@@ -38,6 +38,7 @@ use crate::published::Shared;
 use crate::published::command::Command;
 use crate::published::contacts::Contacts;
 use crate::published::events::Events;
+use crate::published::reading::Reading;
 use crate::published::remote_view::RemoteView;
 use crate::published::voters::VotersView;
 use crate::rpc::client::{Delivery, Requester};
@@ -139,7 +140,7 @@ impl Node {
     /// The advertised address, at which other members reach this node by UDP and TCP. It can change
     /// while the node runs, unless an IP address is configured: see [`crate::Builder::advertise`].
     pub fn address(&self) -> SocketAddr {
-        self.inner.shared.report.load().address
+        self.inner.shared.read().report.address
     }
 
     /// The address that this node listens on. If port 0 was requested, the address has the port
@@ -205,7 +206,7 @@ impl Node {
     /// once per protocol period. [`crate::Event::HealthChanged`] reports a change of the level. For
     /// JSON, use [`HealthView::of`](crate::view::HealthView::of).
     pub fn health(&self) -> ClusterHealth {
-        self.inner.shared.report.load().health
+        self.inner.shared.read().report.health
     }
 
     /// The names of the members that are proven dead, among those that
@@ -219,7 +220,7 @@ impl Node {
     }
 
     pub(crate) fn listing(&self) -> Listing {
-        self.inner.shared.listing()
+        self.inner.shared.read().listing()
     }
 
     /// The time elapsed since a timestamp that was taken on this node's clock, as in
@@ -264,7 +265,7 @@ impl Node {
         NodeStats {
             calls: self.requester().calls.overload.stats(),
             store_dropped,
-            ..shared.report.load().stats
+            ..shared.read().report.stats
         }
     }
 
@@ -272,7 +273,7 @@ impl Node {
     /// period. [`Event::NearlyFull`](crate::Event::NearlyFull) reports a queue or table that is
     /// close to its limit.
     pub fn occupancy(&self) -> Vec<Part> {
-        Vec::clone(&self.inner.shared.parts.load())
+        self.inner.shared.read().samples.parts.clone()
     }
 
     /// Number of events that the slowest reader of [`Node::events`] has not read yet.
@@ -282,35 +283,36 @@ impl Node {
 
     /// This node's own health, including whether its protocol task is running.
     pub fn condition(&self) -> Condition {
-        self.inner.shared.condition()
+        self.inner.shared.read().condition()
     }
 
     /// The problems that this node has detected locally or in the cluster, with suggested remedies.
     /// Empty if there are no problems. `headcount doctor` shows the same problems.
     pub fn problems(&self) -> Vec<Problem> {
-        self.problems_of(&self.listing())
+        let reading = self.inner.shared.read();
+        self.problems_of(&reading, &reading.listing())
     }
 
-    pub(crate) fn problems_of(&self, listing: &Listing) -> Vec<Problem> {
+    pub(crate) fn problems_of(&self, reading: &Reading<'_>, listing: &Listing) -> Vec<Problem> {
         let Inner { name, shared, .. } = &*self.inner;
-        let ban = self.bans().into_iter().find(|ban| ban.name == *name);
-        let report = shared.report.load();
+        let ban = reading.bans.iter().find(|ban| ban.name == *name);
+        let report = &reading.report;
         let diagnosis = Diagnosis {
             name,
             tcp_only: self.inner.tcp_only,
-            condition: self.condition(),
+            condition: reading.condition(),
             members: &listing.recorded,
-            seeds: &shared.seed_problems.load(),
+            seeds: &reading.seed_problems,
             reported: &shared.problems.list(),
-            parts: &shared.parts.load(),
-            quorum: shared.settled_quorum(),
-            ban: ban.map(|ban| (ban.until_ms.saturating_sub(shared.unix_ms()), ban.reason)),
+            parts: &reading.samples.parts,
+            quorum: reading.settled_quorum(),
+            ban: ban.map(|ban| (ban.until_ms.saturating_sub(shared.unix_ms()), ban.reason.clone())),
             listing,
             rejoins_at: report.rejoins_at,
             address: report.address,
             health: report.health,
             lost_together: report.lost_together,
-            lossy_links: &shared.lossy_links.load(),
+            lossy_links: &reading.samples.lossy_links,
             detection_time: report.parameters.detection_time
                 + report.period.saturating_sub(report.parameters.period),
             now: self.now(),
@@ -328,7 +330,7 @@ impl Node {
     /// [`crate::Builder::voters`] or [`crate::Builder::expected_size`] first; otherwise the node
     /// never reports a majority. [`Quorum`] describes the limitations.
     pub fn quorum(&self) -> Quorum {
-        self.inner.shared.quorum()
+        self.inner.shared.read().quorum()
     }
 
     /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with
@@ -493,13 +495,13 @@ impl Node {
 
     /// The cluster-wide failure detector settings.
     pub fn parameters(&self) -> Parameters {
-        self.inner.shared.report.load().parameters
+        self.inner.shared.read().report.parameters
     }
 
     /// The parameters, and when an operator has set them, in Unix milliseconds.
     #[doc(hidden)]
     pub fn parameters_with_change(&self) -> (Parameters, Option<u64>) {
-        let report = self.inner.shared.report.load();
+        let report = self.inner.shared.read().report;
         (report.parameters, report.set_at_ms)
     }
 
@@ -520,7 +522,7 @@ impl Node {
     /// seeds.
     #[doc(hidden)]
     pub fn remembered_peers(&self) -> Vec<String> {
-        let mut names = self.inner.shared.presence.load().seed_names();
+        let mut names = self.inner.shared.read().presence.seed_names();
         names.retain(|name| self.member(name).is_none_or(|member| !member.is_live()));
         names
     }
@@ -535,12 +537,12 @@ impl Node {
     /// - `removed`: has left, or is evicted or forgotten.
     #[doc(hidden)]
     pub fn absent_peers(&self) -> BTreeMap<String, &'static str> {
-        self.inner.shared.presence.load().absent_peers(&self.members())
+        self.inner.shared.read().presence.absent_peers(&self.members())
     }
 
     /// The bans that this node knows of. See [`Node::evict`].
     pub fn bans(&self) -> Vec<Ban> {
-        self.inner.shared.bans.load().to_vec()
+        self.inner.shared.read().bans.to_vec()
     }
 
     /// Runs a census: asks every live member whether it sees the same members as this node. A

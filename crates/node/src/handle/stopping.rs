@@ -121,7 +121,7 @@ impl Node {
         let announce = self.execute(|reply| Command::Leave(members, reply));
         let (acknowledged, complete) = match timeout(time_left(), announce).await {
             Ok(Ok(acknowledged)) => (acknowledged, true),
-            _ => (shared.departed_acks(), false),
+            _ => (shared.read().departed_acks, false),
         };
         let _ =
             timeout(handler_time.min(time_left()), self.requester().calls.running.quiet()).await;

@@ -282,8 +282,9 @@ impl Stream for Changes {
             let _ = ready!(Pin::new(pause).poll(context));
             self.pause = None;
         }
-        let is_joining = self.shared.is_joining();
-        let members = self.shared.members();
+        let reading = self.shared.read();
+        let (is_joining, members) = (reading.is_joining(), reading.members.clone());
+        drop(reading);
         let change = if is_joining {
             self.unreported = Unreported::default();
             self.take_change(Assignment::default())
@@ -319,10 +320,12 @@ impl Node {
     /// The assignment is empty while the node is [joining](crate::Doubt::Joining). It ignores the other
     /// doubts, so use [`Node::owns`] to decide whether to act on a key.
     pub fn assignment(&self, select: impl Fn(&Member) -> bool) -> Assignment {
-        if self.shared().is_joining() {
-            return Assignment::default();
+        let (reading, holders) = self.shared().key_holders();
+        if reading.is_joining() {
+            Assignment::default()
+        } else {
+            Assignment::select(holders, select)
         }
-        Assignment::select(self.shared().key_holders(), select)
     }
 
     /// Whether this node owns `key` in [`Node::assignment`], and has no [doubt](Node::doubt) about
@@ -333,16 +336,15 @@ impl Node {
     /// each side, a key can have two owners.
     #[must_use]
     pub fn owns(&self, key: impl AsRef<[u8]>, select: impl Fn(&Member) -> bool) -> bool {
-        if self.shared().published_doubt().is_some() {
+        let (reading, holders) = self.shared().key_holders();
+        if reading.presence.doubt().is_some() {
             return false;
         }
-        let holders = self.shared().key_holders();
         let score = scores(key.as_ref());
         let selected = holders.iter().filter(|(_, member)| select(member));
         let owner = selected.max_by_key(|(id, _)| score(*id));
-        // A doubt may have begun before the members were read.
         owner.is_some_and(|(_, owner)| owner.name().as_str() == self.name())
-            && self.doubt().is_none()
+            && reading.doubt().is_none()
     }
 
     /// Returns a stream of changes to [`Node::assignment`], which maps keys to members for

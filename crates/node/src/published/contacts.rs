@@ -24,14 +24,12 @@ impl Contacts {
     /// Returns the load, uptime and link quality of `member`. `None` if this node has received
     /// nothing from that member in the last ten protocol periods.
     pub fn get(&self, member: MemberId) -> Option<Contact> {
-        let contacts = self.shared.contacts.load();
-        let found = contacts.binary_search_by_key(&member, |(id, _)| *id).ok()?;
-        contacts.get(found).map(|(_, contact)| *contact)
+        self.shared.read().samples.contact(member)
     }
 
     /// Returns a [`Contact`] for each member that this node has heard from during the last ten
     /// protocol periods, sorted by member id.
     pub fn all(&self) -> Vec<(MemberId, Contact)> {
-        Vec::clone(&self.shared.contacts.load())
+        self.shared.read().samples.contacts.clone()
     }
 }

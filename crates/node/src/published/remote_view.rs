@@ -9,11 +9,11 @@ use headcount_swim::Member;
 use headcount_wire::{LinkReport, ViewMessage, ViewReply};
 use serde::{Deserialize, Serialize};
 
-use crate::base::listing::Listing;
 use crate::base::release;
 use crate::base::text::escape_controls;
 use crate::published::Shared;
 use crate::published::contact::Contact;
+use crate::published::reading::Reading;
 use crate::published::voters::VotersView;
 
 /// Another member's view of the cluster, from [`Node::view_of`](crate::Node::view_of).
@@ -64,8 +64,8 @@ pub struct RemoteLink {
 }
 
 /// What this node sees.
-pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewReply {
-    let now = shared.now();
+pub(crate) fn reply(name: &Name, reading: &Reading<'_>) -> ViewReply {
+    let (now, listing) = (reading.now(), reading.listing());
     let link = |(member, contact): &(MemberId, Contact)| {
         let link = contact.link.unwrap_or_default();
         LinkReport {
@@ -80,15 +80,15 @@ pub(crate) fn reply(name: &Name, shared: &Shared, listing: &Listing) -> ViewRepl
     ViewReply {
         name: name.clone(),
         view_id: listing.recorded.view_id(),
-        joined: shared.is_ready(),
-        links: shared.contacts.load().iter().map(link).collect(),
+        joined: reading.is_ready(),
+        links: reading.samples.contacts.iter().map(link).collect(),
         updates: listing.iter().map(|member| member.update(now)).collect(),
     }
 }
 
 /// The encoded reply to another member.
 pub(crate) fn encoded_reply(name: &Name, shared: &Shared, voters: VotersView) -> Vec<u8> {
-    let mut message = ViewMessage::new(reply(name, shared, &shared.listing()));
+    let mut message = ViewMessage::new(reply(name, &shared.read()));
     let details = MemberDetails { release: release::CURRENT.to_owned(), voters: Some(voters) };
     message.details = serde_json::to_string(&details).ok();
     message.encode()
@@ -120,7 +120,7 @@ impl RemoteView {
 
     /// The view of this node itself.
     pub(crate) fn own(name: &Name, shared: &Arc<Shared>, voters: VotersView) -> RemoteView {
-        let view = RemoteView::new(reply(name, shared, &shared.listing()), None, shared.now());
+        let view = RemoteView::new(reply(name, &shared.read()), None, shared.now());
         RemoteView { release: Some(release::CURRENT.to_owned()), voters: Some(voters), ..view }
     }
 }

@@ -81,7 +81,7 @@ impl Store {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };
         let shared = Arc::clone(&self.inner.shared);
-        self.follow(move |store| watch.next(&shared.snapshot.load(), store))
+        self.follow(move |store| watch.next(&shared.read().members, store))
     }
 }
 

@@ -111,7 +111,7 @@ impl StoreTask {
             // An isolated node reports that as its problem, and cannot know whether any keys
             // differ.
             let is_catching_up = !has_caught_up
-                && !self.shared.report.load().isolated
+                && !self.shared.read().report.isolated
                 && self.shared.knows_other_host();
             catching_up_since =
                 is_catching_up.then(|| catching_up_since.unwrap_or_else(Instant::now));

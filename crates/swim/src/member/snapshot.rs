@@ -32,6 +32,13 @@ impl Members {
         super::agent_of(&member.attributes).is_some_and(|agent| self.get(agent).is_some())
     }
 
+    /// The live members that are neither this node nor a session, without copying the list.
+    #[doc(hidden)]
+    pub fn other_hosts(&self) -> impl Iterator<Item = &Member> {
+        let members = self.iter_shared().map(|member| &**member);
+        members.filter(|it| it.is_live() && !self.is_own(it) && !self.is_session(it))
+    }
+
     /// The members in the order of their names, without copying the list.
     #[doc(hidden)]
     pub fn iter_shared(&self) -> impl ExactSizeIterator<Item = &Arc<Member>> {

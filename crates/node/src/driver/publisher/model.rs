@@ -226,7 +226,7 @@ impl World {
         }
         assert_eq!(
             *listed,
-            publisher.shared.listing().iter().map(|it| it.name().clone()).collect()
+            publisher.shared.read().listing().iter().map(|it| it.name().clone()).collect()
         );
         if now < *next_review {
             return;
@@ -242,14 +242,14 @@ impl World {
         assert_eq!(shown.live_len(), shown.live().count());
         assert_eq!(shared.directory.len(), rebuilt.len());
         assert!(rebuilt.iter().all(|it| shared.member(it.name().as_str()).as_ref() == Some(it)));
-        let holders = shared.key_holders();
+        let (_, holders) = shared.key_holders();
         assert!(holders.iter().map(|(_, it)| &**it).eq(rebuilt.iter().filter(|it| takes_keys(it))));
 
         let mut missing: Vec<_> = engine.missing_members().collect();
         missing.sort_by_key(|member| Reverse(member.since()));
         let expired = missing.iter().filter(|it| engine.member(it.id()).is_none()).count();
-        assert_eq!(shared.missing.load().members(), missing);
-        assert_eq!(shared.listing().expired_len(), expired);
+        assert_eq!(shared.read().missing.members(), missing);
+        assert_eq!(shared.read().listing().expired_len(), expired);
         if expired > 0 {
             self.seen.insert("a missing member without a record");
         }

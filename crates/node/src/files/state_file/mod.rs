@@ -75,6 +75,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::presence::saved::SavedPeer;
 use crate::published::command::Command;
+use crate::published::state::Published;
 use crate::published::{Persistent, Shared};
 use facts::{SavedBan, SavedFacts, SavedParameters};
 pub(crate) use file::StateFile;
@@ -223,13 +224,13 @@ impl Saved {
 
     /// The state of a node now.
     fn update(&mut self, shared: &Shared) {
-        let awaits_restored = shared.awaits_restored.load(Ordering::Acquire);
+        let reading = shared.read();
+        let Published { members, awaits_restored, departed_acks, .. } = &*reading;
         self.saves_maps = shared.saves_maps.load(Ordering::Acquire);
-        let members = shared.members();
         if let Some(own) = members.get(&self.name) {
             self.generation = self.generation.max(own.life().generation);
         }
-        if awaits_restored {
+        if *awaits_restored {
             self.members.get_or_insert_with(|| self.known.clone());
         }
         let Some(state) = shared.persistent.swap(None) else { return };
@@ -237,7 +238,7 @@ impl Saved {
             // After a graceful leave, this node cannot know whether its peers fail or leave too.
             // But if they were all silent, they may have failed already.
             let has_left = members.get(&self.name).is_some_and(|own| own.status() == Status::Left)
-                && shared.departed_acks() > 0;
+                && *departed_acks > 0;
             self.follow_members(&state, has_left);
         }
         self.follow_facts(&state);

@@ -234,7 +234,7 @@ impl Answers {
             self.calls.overload.refused_inspector();
             return refuse(connection).await;
         };
-        let members = self.shared.members().len() + self.shared.missing.load().len();
+        let members = self.shared.members().len() + self.shared.read().missing.len();
         let is_local = || from.ip().to_canonical().is_loopback() || interfaces::is_present(from);
         let is_trusted = header.order.is_some() && (connection.is_encrypted() || is_local());
         if let Some(reply) = self.inspections.reply(&self.name, members, header, is_trusted).await {

@@ -92,7 +92,7 @@ pub(crate) fn reply(
         order_result,
         history,
     };
-    let mut message = ViewMessage::new(remote_view::reply(name, node.shared(), &listing));
+    let mut message = ViewMessage::new(remote_view::reply(name, &node.shared().read()));
     // Fails only for a map whose keys are no strings, and there is none.
     message.details = serde_json::to_string(&details).ok();
     message.encode()

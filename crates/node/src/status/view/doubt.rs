@@ -23,7 +23,7 @@ impl DoubtView {
     pub fn of(node: &Node) -> Option<DoubtView> {
         let doubt = node.doubt()?;
         let silent_peers = if let Doubt::Alone { silent_peers } = doubt { silent_peers } else { 0 };
-        let gone_peers = node.shared().presence.load().gone_names();
+        let gone_peers = node.shared().read().presence.gone_names();
         Some(DoubtView { reason: doubt.as_str().to_owned(), silent_peers, gone_peers })
     }
 }

@@ -260,7 +260,7 @@ impl View {
             cluster: node.cluster().to_owned(),
             joined: node.is_ready(),
             contacts,
-            problems: node.problems_of(listing),
+            problems: node.problems_of(&node.shared().read(), listing),
             ..View::with_members(node.name(), listing, is_listed, node.now())
         }
     }

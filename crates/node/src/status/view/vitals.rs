@@ -30,7 +30,7 @@ impl VitalsView {
             let uptime = contact.uptime? + node.elapsed(contact.heard);
             Some((member.name().to_string(), contact.load, uptime))
         };
-        let own = node.shared().report.load().vitals;
+        let own = node.shared().read().report.vitals;
         let all =
             members.live().filter_map(of).chain([(node.name().to_owned(), own.load, own.uptime)]);
         BTreeMap::from_iter(all.map(|(name, load, uptime)| {

@@ -4,7 +4,6 @@
 use headcount_swim::{Config, Detector, Engine};
 
 use crate::diagnosis::{Problem, ProblemKind, ProblemReporter, ReportedProblems};
-use crate::handle::builder::Builder;
 
 #[derive(Debug)]
 pub(crate) struct SettingsWatch {
@@ -18,11 +17,16 @@ pub(crate) struct SettingsWatch {
 }
 
 impl SettingsWatch {
-    pub(crate) fn new(settings: &Builder, problems: &ReportedProblems) -> SettingsWatch {
+    pub(crate) fn new(
+        own: &Config,
+        wants_wills: bool,
+        is_quiet: bool,
+        problems: &ReportedProblems,
+    ) -> SettingsWatch {
         SettingsWatch {
-            own: Box::new(settings.config.clone()),
-            wants_wills: settings.will == Some(true),
-            is_quiet: settings.quiet,
+            own: Box::new(own.clone()),
+            wants_wills,
+            is_quiet,
             ignored: problems.reporter(),
             conflict: problems.reporter(),
         }

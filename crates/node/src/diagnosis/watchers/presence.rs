@@ -5,11 +5,10 @@ use std::net::SocketAddr;
 use headcount_swim::Members;
 
 use crate::diagnosis::{Problem, ProblemReporter, alone};
-use crate::handle::builder::Builder;
 use crate::presence::Snapshot;
 
 #[derive(Debug)]
-pub(super) struct PresenceReport {
+pub(crate) struct PresenceReport {
     reporter: ProblemReporter,
     /// A session leaves the log to its agent.
     is_quiet: bool,
@@ -17,11 +16,11 @@ pub(super) struct PresenceReport {
 }
 
 impl PresenceReport {
-    pub(super) fn new(reporter: ProblemReporter, settings: &Builder) -> PresenceReport {
-        PresenceReport { reporter, is_quiet: settings.quiet, is_agent: settings.is_agent }
+    pub(crate) fn new(reporter: ProblemReporter, is_quiet: bool, is_agent: bool) -> PresenceReport {
+        PresenceReport { reporter, is_quiet, is_agent }
     }
 
-    pub(super) fn update(&self, presence: &Snapshot, members: &Members, address: SocketAddr) {
+    pub(crate) fn update(&self, presence: &Snapshot, members: &Members, address: SocketAddr) {
         let problem = alone::of(presence, members);
         if self.is_quiet {
             return self.reporter.set_without_log(problem);

@@ -8,7 +8,7 @@ use headcount_swim::Members;
 use crate::diagnosis::{ProblemReporter, old_release};
 
 #[derive(Debug)]
-pub(super) struct OldMembers {
+pub(crate) struct OldMembers {
     names: BTreeMap<MemberId, Name>,
     reporter: ProblemReporter,
     /// A session leaves the log to its agent.
@@ -16,12 +16,12 @@ pub(super) struct OldMembers {
 }
 
 impl OldMembers {
-    pub(super) fn new(reporter: ProblemReporter, is_quiet: bool) -> OldMembers {
+    pub(crate) fn new(reporter: ProblemReporter, is_quiet: bool) -> OldMembers {
         OldMembers { names: BTreeMap::new(), reporter, is_quiet }
     }
 
     /// Looks only at the members that have changed, so that an idle node does no work.
-    pub(super) fn follow(&mut self, members: &Members, changed: &[MemberId]) {
+    pub(crate) fn follow(&mut self, members: &Members, changed: &[MemberId]) {
         let mut has_changed = false;
         for &id in changed {
             has_changed |= match members.shared(id).filter(|it| old_release::concerns(it)) {

@@ -149,10 +149,8 @@ impl<A: Arbiter> Candidacy<A> {
             .problem
             .as_ref()
             .filter(|_| self.clock.now().since(self.answered) >= PROBLEM_DELAY)?;
-        let problem = Problem::of(
-            ProblemKind::CannotLead,
-            format!("this member cannot compete in the group {group:?}: {error}"),
-        );
+        let problem = ProblemKind::CannotLead
+            .finding(format!("this member cannot compete in the group {group:?}: {error}"));
         Some(match error {
             ArbiterError::Refused(_) => problem,
             _ => problem.with_remedy("check the names of the voters, and that most of them run"),

@@ -42,7 +42,7 @@ pub(crate) async fn watch_groups(node: Node) {
                 .is_some_and(|(polls, _)| *polls >= STUCK_POLLS)
         };
         let of_groups = groups::problems(&node, is_stuck).into_iter().map(|(group, problem)| {
-            let needed = match problem.known_kind() {
+            let needed = match ProblemKind::of(&problem) {
                 Some(ProblemKind::GroupPaused) => 0,
                 Some(ProblemKind::NoLeader) => NO_LEADER_POLLS,
                 _ => 1,

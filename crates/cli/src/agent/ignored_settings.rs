@@ -12,7 +12,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use headcount::config::{Detector, Parameters};
-use headcount::{Node, Problem, ProblemKind};
+use headcount::{Node, Part, Problem, ProblemKind, Remedy};
 use humantime::format_duration;
 
 /// Compares the settings whenever the node has adopted others, which a node without seeds does
@@ -69,8 +69,15 @@ fn problem(
     let (mut own, mut used): (Vec<_>, Vec<_>) = time.into_iter().chain(detector).unzip();
     // `set` takes no period.
     let remedy = match own.join(" ").as_str() {
-        "" => "correct the configuration of this agent; a running cluster's period follows its detection time".to_owned(),
-        own => format!("change the cluster with `headcount set {own}`, or correct the configuration of this agent"),
+        "" => Remedy::from(
+            "correct the configuration of this agent; a running cluster's period follows its detection time",
+        ),
+        own => {
+            let set = Part::command(format!("set {own}")).needs_agent(" with ", "");
+            Remedy::from("change the cluster")
+                + set.or_method("set_parameters")
+                + ", or correct the configuration of this agent"
+        }
     };
     if let Some((own_period, used_period)) = overridden("period", period, adopted.period) {
         own.push(own_period);
@@ -79,7 +86,5 @@ fn problem(
 
     let (own, used) = (own.join(" "), used.join(" "));
     let message = format!("this agent was started with {own}, but its cluster uses {used}");
-    (!own.is_empty()).then(|| {
-        Problem::of(ProblemKind::SettingIgnored, message).with_remedy(remedy).without_secrets()
-    })
+    (!own.is_empty()).then(|| ProblemKind::SettingIgnored.public(message, remedy))
 }

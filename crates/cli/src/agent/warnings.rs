@@ -59,7 +59,7 @@ pub(crate) fn problems(node: &Node) -> Vec<(String, Problem)> {
         for (index, line) in findings.warnings.iter().take(WARNINGS_MAX).enumerate() {
             let line = printable(line);
             let problem = |what| {
-                Problem::of(ProblemKind::HookWarning, format!("{member} in group {group}: {what}"))
+                ProblemKind::HookWarning.finding(format!("{member} in group {group}: {what}"))
             };
             let problem = match line.split_once("; ") {
                 Some((what, remedy)) => problem(what).with_remedy(remedy),

@@ -12,6 +12,9 @@ pub(crate) struct AgentHealth {
     /// What does not make the cluster unhealthy, and may hurt later: a sentence each.
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
+    /// The same warnings as data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) findings: Vec<headcount::Problem>,
     /// The current time between two probes, in seconds.
     #[serde(default)]
     pub(crate) period_s: Option<f64>,

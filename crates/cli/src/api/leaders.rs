@@ -4,10 +4,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use headcount::text::shell_word;
-use headcount::{Problem, ProblemKind};
+use headcount::{Problem, ProblemKind, Severity};
 use headcount_lead::{Fitness, Leader, Token};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use super::groups::of_group;
 
 /// The shortest and the longest lease, in milliseconds.
 const LEASE_MS: RangeInclusive<u64> = 200..=600_000;
@@ -38,8 +40,10 @@ impl From<Leader> for LeaderView {
 
 impl LeaderView {
     /// What to say if nobody can replace this leader.
-    pub(crate) fn warning(&self) -> Option<String> {
-        self.problem().map(|problem| format!("WARNING: {problem}"))
+    pub(crate) fn warning(&self) -> Option<Problem> {
+        let mut warning = self.problem()?;
+        warning.severity = Severity::Warning;
+        Some(warning)
     }
 
     /// The problem of a leader that nobody can replace.
@@ -53,7 +57,7 @@ impl LeaderView {
         let remedy = format!(
             "start `headcount lead --group {word}` on another host, or see there why its check fails"
         );
-        Some(Problem::of(ProblemKind::NoFollower, message).with_remedy(remedy).without_secrets())
+        Some(of_group(group, ProblemKind::NoFollower.public(message, remedy)))
     }
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn sign_of_being_alone<'a>(
     // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in
     // doubt.
     let names_peers = |problem: &&Problem| {
-        problem.is(ProblemKind::Alone) || problem.is(ProblemKind::OldPeersSilent)
+        ProblemKind::Alone.matches(problem) || ProblemKind::OldPeersSilent.matches(problem)
     };
     match view.problems.iter().find(names_peers) {
         Some(problem) => Some(&problem.message),
@@ -40,7 +40,7 @@ pub(crate) fn sign_of_being_alone<'a>(
 /// The problem does not suffice: it remains without a doubt if the saved peers refuse connections.
 pub(crate) fn is_alone_since_start(view: &View, doubt: Option<&DoubtView>) -> bool {
     doubt.is_some_and(|doubt| doubt.reason == "alone")
-        && view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
+        && view.problems.iter().any(|problem| ProblemKind::OldPeersSilent.matches(problem))
 }
 
 /// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as

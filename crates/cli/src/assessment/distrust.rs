@@ -23,7 +23,7 @@ impl Distrust {
 
     /// The reasons that apply to a view, the most serious first.
     pub(crate) fn all(view: &View) -> impl Iterator<Item = Distrust> {
-        let has = |kind: ProblemKind| view.problems.iter().any(|problem| problem.is(kind));
+        let has = |kind: ProblemKind| view.problems.iter().any(|problem| kind.matches(problem));
         let reasons = [
             (Distrust::NotJoined, !view.joined),
             (Distrust::Stalled, has(ProblemKind::Stalled)),
@@ -61,7 +61,7 @@ pub(crate) fn is_sure(view: &View) -> bool {
 
 /// The problem that reports a likely partition, if the node has it.
 pub(crate) fn partition(view: &View) -> Option<&Problem> {
-    view.problems.iter().find(|problem| problem.is(ProblemKind::CutOff))
+    view.problems.iter().find(|problem| ProblemKind::CutOff.matches(problem))
 }
 
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no

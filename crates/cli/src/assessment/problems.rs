@@ -6,13 +6,14 @@ use headcount::{Problem, ProblemKind};
 /// The problems about the whole cluster or the whole view, the most serious first.
 pub(crate) fn general_problems(view: &View) -> impl Iterator<Item = &Problem> {
     let kinds = [ProblemKind::CutOff, ProblemKind::NoneServing, ProblemKind::OldRelease];
-    let of_kind = |kind| view.problems.iter().filter(move |problem| problem.is(kind));
+    let of_kind =
+        |kind: ProblemKind| view.problems.iter().filter(move |problem| kind.matches(problem));
     kinds.into_iter().flat_map(of_kind)
 }
 
 /// The members to which the node keeps losing pings.
 pub(crate) fn lossy_peers(view: &View) -> impl Iterator<Item = &str> {
-    let lossy = view.problems.iter().filter(|problem| problem.is(ProblemKind::LossyLink));
+    let lossy = view.problems.iter().filter(|problem| ProblemKind::LossyLink.matches(problem));
     lossy.filter_map(|problem| problem.about.as_deref())
 }
 

@@ -1,6 +1,7 @@
 //! Where a command gets a view from: an agent, or any node.
 
 use futures_util::future::BoxFuture;
+use headcount::Reader;
 use headcount::inspector::DoubtView;
 use headcount::member::Ban;
 use headcount::view::{MemberView, RemoteDocument, View};
@@ -16,7 +17,6 @@ use crate::api::versions::VersionedView;
 use crate::api::vitals::{ViewWithVitals, Vitals};
 use crate::assessment::partition;
 use crate::client::node::{NodeArgs, NodeClient};
-use crate::client::suggestions::Flags;
 use crate::client::survey::Asker;
 use crate::client::{Agent, DEADLINE, member_path};
 use crate::failure::Failure;
@@ -100,6 +100,7 @@ impl Source {
                     AgentHealth {
                         cluster: found.health,
                         warnings: Vec::new(),
+                        findings: Vec::new(),
                         period_s: Some(found.period_s),
                         notes: found.notes,
                         remembered_peers: Vec::new(),
@@ -127,7 +128,7 @@ impl Source {
             }
         };
         self.suggest_in(&mut view);
-        Ok((view, notes.iter().map(|note| self.suggest(note)).collect()))
+        Ok((view, notes))
     }
 
     pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {
@@ -185,19 +186,14 @@ impl Source {
 
     /// Makes the commands in the remedies of `view` reach the same node.
     pub(crate) fn suggest_in(&self, view: &mut View) {
-        match self {
-            Source::Agent(agent) => {
-                Flags::Agent(&agent.flags()).add_to_problems(&mut view.problems)
-            }
-            Source::Node(node) => Flags::Node(&node.flags).add_to_problems(&mut view.problems),
-        }
+        self.for_reader(|reader| view.problems.iter_mut().for_each(|it| reader.adapt(it)));
     }
 
-    /// Makes the commands that `text` suggests reach the same node.
-    pub(crate) fn suggest(&self, text: &str) -> String {
+    /// Renders something for the user of this source.
+    pub(crate) fn for_reader<T>(&self, render: impl FnOnce(Reader<'_>) -> T) -> T {
         match self {
-            Source::Agent(agent) => Flags::Agent(&agent.flags()).add_to(text),
-            Source::Node(node) => Flags::Node(&node.flags).add_to(text),
+            Source::Agent(agent) => render(Reader::Agent(&agent.flags())),
+            Source::Node(node) => render(Reader::Node(&node.flags)),
         }
     }
 

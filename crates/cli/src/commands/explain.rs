@@ -2,8 +2,8 @@
 
 use headcount::ProblemKind;
 use headcount::inspector::VitalsView;
-use headcount::text::shell_operand;
 use headcount::view::{ClaimView, MemberView, View};
+use headcount::{Part, Reader, Remedy};
 
 use crate::api::change::BanView;
 use crate::api::vitals::ViewWithVitals;
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         let bans = source.bans().await?;
         // An evicted node already reports its own ban as a problem.
         let ban = bans.iter().find(|ban| ban.name == name && (view.joined || name != view.node));
-        let ban = ban.map(|ban| terminal.wrap(&source.suggest(&banned(ban)), 2));
+        let ban = ban.map(|ban| terminal.wrap(&source.for_reader(|reader| banned(ban, reader)), 2));
         let lines: Vec<String> = known.into_iter().chain(ban).collect();
         if lines.is_empty() {
             return Err(unknown(&name, &view, &source));
@@ -91,14 +91,12 @@ fn unknown(name: &str, view: &View, source: &Source) -> Failure {
     Failure::input(format!("member {name}"), problem)
 }
 
-fn banned(ban: &BanView) -> String {
+fn banned(ban: &BanView, reader: Reader<'_>) -> String {
     let BanView { name, until_ms, reason } = ban;
     let reason = if reason.is_empty() { String::new() } else { format!(" ({reason})") };
     let until = moment(*until_ms);
-    format!(
-        "evicted until {until}{reason}; `headcount unban {}` lets it return",
-        shell_operand(name)
-    )
+    let unban = Remedy::from(Part::command("unban").operand(name)).render(reader);
+    format!("evicted until {until}{reason}; {unban} lets it return")
 }
 
 /// The text about a member that has no service checks.
@@ -148,7 +146,7 @@ fn text(
     let causes = view.problems.iter().filter(|problem| {
         problem.about.as_ref() == Some(name)
             && !matches!(
-                problem.known_kind(),
+                ProblemKind::of(problem),
                 Some(ProblemKind::Failed | ProblemKind::Missing | ProblemKind::PartiallyReachable)
             )
     });

@@ -6,6 +6,7 @@ use headcount::health::HealthLevel;
 use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
 use headcount::{Problem, ProblemKind};
 
+use crate::api::groups::warning_text;
 use crate::assessment::{Assessment, Counts, State, is_alone_since_start, is_sure, replaced_count};
 use crate::client::source::SourceArgs;
 use crate::commands::releases::{self, Releases};
@@ -70,9 +71,14 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
 
         // A warning that has lasted is among the problems.
         let problems = &health.cluster.problems;
-        let is_new = |warning: &&String| !problems.iter().any(|it| warning.ends_with(&it.text));
-        for warning in health.warnings.iter().filter(is_new) {
-            output::line(&terminal.wrap(&source.suggest(warning), 2))?;
+        let lasting = Vec::from_iter(problems.iter().map(warning_text));
+        for (place, sent) in health.warnings.iter().enumerate() {
+            if !lasting.contains(sent) {
+                // An agent of 0.1.12 sends only the sentences.
+                let render = |it| source.for_reader(|reader| summary::warning(it, reader));
+                let warning = health.findings.get(place).map_or_else(|| sent.clone(), render);
+                output::line(&terminal.wrap(&warning, 2))?;
+            }
         }
     }
     if looks_healthy && !has_met_none { Ok(()) } else { Err(Failure::Reported) }
@@ -248,7 +254,7 @@ fn describe_all(problems: &[Problem], members: &[MemberView], terminal: &Termina
 fn describe(problem: &Problem, members: &[MemberView]) -> String {
     let Some(about) = &problem.about else { return problem.message.clone() };
     let is_failure =
-        matches!(problem.known_kind(), Some(ProblemKind::Failed | ProblemKind::Missing))
+        matches!(ProblemKind::of(problem), Some(ProblemKind::Failed | ProblemKind::Missing))
             && problem.remedy.is_some()
             && problem.replaced_by.is_empty();
     match members.iter().find(|member| member.name == *about) {

@@ -2,18 +2,17 @@
 //! for.
 
 use headcount::view::View;
-use headcount::{Problem, ProblemKind};
+use headcount::{Problem, ProblemKind, Reader};
 
-use crate::api::groups::{GroupView, nobody_leads};
+use crate::api::groups::{GroupView, warning_text};
 use crate::api::leaders::LeaderView;
 use crate::assessment::Distrust;
 use crate::client::Agent;
-use crate::client::suggestions::Flags;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::moment;
-use crate::show::table;
 use crate::show::terminal::Terminal;
+use crate::show::{summary, table};
 
 /// The kinds of the agent's problems that concern leaders, and are not among the warnings of a
 /// group or a leader.
@@ -61,25 +60,36 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
         }
     } else {
         let groups: Vec<GroupView> = args.agent.get("/v1/groups").await?;
-        let warnings = distrust.into_iter().chain(warnings(&leaders, &groups, &view.problems));
-        let flags = args.agent.flags();
-        print(&leaders, &groups, warnings.map(|warning| Flags::Agent(&flags).add_to(&warning)))?;
+        let warnings =
+            warnings(&leaders, &groups, &view.problems, Reader::Agent(&args.agent.flags()));
+        print(&leaders, &groups, distrust.into_iter().chain(warnings))?;
     }
     if is_unsure { Err(Failure::Reported) } else { Ok(()) }
 }
 
-fn warnings(leaders: &[LeaderView], groups: &[GroupView], problems: &[Problem]) -> Vec<String> {
+fn warnings(
+    leaders: &[LeaderView],
+    groups: &[GroupView],
+    problems: &[Problem],
+    reader: Reader<'_>,
+) -> Vec<String> {
     // The agent's problems are a moment older than its groups and leaders.
-    let warned = groups.iter().filter(|it| it.warning.is_some()).map(|it| &it.group);
-    let shown: Vec<_> =
-        warned.chain(leaders.iter().map(|it| &it.group)).map(|it| nobody_leads(it)).collect();
-    let problems = problems.iter().filter(|problem| {
-        PROBLEMS.iter().any(|kind| problem.is(*kind))
-            && !shown.iter().any(|it| problem.text.starts_with(it))
+    let warned = groups.iter().filter(|it| it.warning.is_some());
+    let is_shown = |problem: &Problem| match &problem.group {
+        Some(name) => {
+            warned.clone().any(|it| it.group == *name) || leaders.iter().any(|it| it.group == *name)
+        }
+        // An agent of 0.1.12 names no group.
+        None => warned.clone().any(|it| it.warning == Some(warning_text(problem))),
+    };
+    let problems = problems
+        .iter()
+        .filter(|problem| PROBLEMS.iter().any(|kind| kind.matches(problem)) && !is_shown(problem));
+    let of_groups = groups.iter().filter_map(|group| {
+        group.finding.as_ref().map(|it| summary::warning(it, reader)).or(group.warning.clone())
     });
-    let of_groups = groups.iter().filter_map(|group| group.warning.clone());
-    let of_leaders = leaders.iter().filter_map(LeaderView::warning);
-    of_groups.chain(of_leaders).chain(problems.map(|it| format!("WARNING: {it}"))).collect()
+    let others = leaders.iter().filter_map(LeaderView::warning).chain(problems.cloned());
+    of_groups.chain(others.map(|it| summary::warning(&it, reader))).collect()
 }
 
 fn print(

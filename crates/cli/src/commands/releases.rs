@@ -80,7 +80,7 @@ impl Releases {
         (!parts.is_empty()).then(|| {
             let message =
                 format!("members run a release before {}: {}", release::PREVIOUS, parts.join("; "));
-            Problem::of(ProblemKind::OldRelease, message).with_remedy(release::REMEDY.as_str())
+            ProblemKind::OldRelease.private(message, release::REMEDY.as_str())
         })
     }
 

@@ -131,7 +131,7 @@ async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Reac
 
     // A restarted node whose peers all refuse connections has no doubt, but knows no cluster either.
     let is_alone = doubt.as_ref().is_some_and(|doubt| doubt.reason == "alone")
-        || (view.problems.iter().any(|problem| problem.is(ProblemKind::OldPeersSilent))
+        || (view.problems.iter().any(|problem| ProblemKind::OldPeersSilent.matches(problem))
             && !view.members.iter().any(|it| State::of(it).is_live() && is_peer(it, &view)));
     let text = check(args, source, &view, is_alone, deadline).await?;
     Ok(Reached { text, warning: alone_warning(&view, doubt.as_ref()) })

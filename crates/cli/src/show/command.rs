@@ -42,9 +42,9 @@ pub(crate) fn in_backticks(text: &str) -> Vec<Range<usize>> {
 #[cfg(test)]
 mod tests {
     use headcount::text::shell_operand;
+    use headcount::{Part, Reader, Remedy};
 
     use super::*;
-    use crate::client::suggestions::Flags;
     use crate::show::terminal::Terminal;
 
     const NAMES: [&str; 11] = [
@@ -83,8 +83,9 @@ mod tests {
             };
             let line = terminal.reflow(&format!("next: {command}"), 2);
             assert_eq!(arguments(&line["next:".len()..]), expected, "{line}");
-            let remedy = Flags::Agent(" --agent h:1")
-                .add_to(&format!("restart {name}, or run `{bare}` there"));
+            let explain = Part::command("explain").operand(name);
+            let remedy = Remedy::from(format!("restart {name}, or run ")) + explain + " there";
+            let remedy = remedy.render(Reader::Agent(" --agent h:1"));
             let wrapped = terminal.wrap(&remedy, 2);
             assert!(wrapped.contains(&format!("`{command}`")), "{wrapped}");
         }

@@ -4,8 +4,9 @@
 use headcount::inspector::DoubtView;
 use headcount::text::escape_controls;
 use headcount::view::View;
-use headcount::{Problem, ProblemKind};
+use headcount::{Problem, ProblemKind, Reader};
 
+use crate::api::groups::warning_text;
 use crate::assessment::{
     Convergence, Counts, Distrust, SampledConvergence, State, general_problems, is_own_problem,
     lossy_peers,
@@ -95,7 +96,9 @@ pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
     lines.extend(problems.iter().filter(|problem| is_own_problem(problem)).map(|problem| {
         match &problem.remedy {
             // The first line already describes the problem.
-            Some(remedy) if distrust == Distrust::Isolated && problem.is(ProblemKind::Isolated) => {
+            Some(remedy)
+                if distrust == Distrust::Isolated && ProblemKind::Isolated.matches(problem) =>
+            {
                 terminal.wrap(&format!("  next: {remedy}"), 8)
             }
             _ => explain(problem, terminal),
@@ -126,6 +129,13 @@ pub(crate) fn doubt_line(doubt: &DoubtView, view: &View, terminal: &Terminal) ->
         count => format!("expects {} but has no contact", plural(count as u64, "peer")),
     };
     terminal.wrap(&format!("{title}  {} {why}, so it is in doubt and owns no key", view.node), 2)
+}
+
+/// A warning in one sentence.
+pub(crate) fn warning(finding: &Problem, reader: Reader<'_>) -> String {
+    let mut finding = finding.clone();
+    reader.adapt(&mut finding);
+    warning_text(&finding)
 }
 
 /// A problem, and below it what to do.

@@ -11,6 +11,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router, middleware};
+use headcount::Reader;
 use headcount::view::RemoteDocument;
 use tokio::sync::watch;
 
@@ -21,7 +22,6 @@ use crate::agent::{hosts, http, page};
 use crate::api::error::{Code, ErrorView};
 use crate::client::changes::Polled;
 use crate::client::node::NodeArgs;
-use crate::client::suggestions::Flags;
 use crate::failure::Failure;
 use crate::signals::Signals;
 use crate::{input, output};
@@ -79,7 +79,7 @@ fn routes(poller: Poller) -> Router {
 
 async fn view(State(poller): State<Arc<Poller>>) -> Result<Json<PageView>, Refusal> {
     let mut view = poller.view().await.map_err(no_answer)?.view.clone();
-    Flags::Node(&poller.node.flags).add_to_problems(&mut view.problems);
+    view.problems.iter_mut().for_each(|problem| Reader::Node(&poller.node.flags).adapt(problem));
     Ok(Json(PageView::new(view, &[])))
 }
 

@@ -50,7 +50,7 @@ impl Trust {
         let is_member = own.iter().any(|own| State::of(own).is_live());
         // An agent in rejoin back-off is no member, but still learns of every change.
         let waits_to_rejoin =
-            view.problems.iter().any(|problem| problem.is(ProblemKind::BackingOff));
+            view.problems.iter().any(|problem| ProblemKind::BackingOff.matches(problem));
         // The members and the problems of a view are not read at the same instant, so both are
         // checked.
         let reaches_none = !peers.is_empty() && peers.iter().all(|peer| peer.unreachable);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use headcount_swim::{Member, Members};
 
 use crate::base::text;
-use crate::diagnosis::{Problem, ProblemKind};
+use crate::diagnosis::{Part, Problem, ProblemKind, Remedy};
 use crate::presence::Snapshot;
 use crate::presence::doubt::Doubt;
 use crate::presence::saved::SavedPeer;
@@ -39,35 +39,37 @@ pub(crate) fn of(presence: &Snapshot, members: &Members) -> Option<Problem> {
     };
     let message = format!("{finding} ({names}), so the node {effect}");
 
-    let removal = removal(named, presence, members);
-    let remedy =
-        format!("check the network and the peers; once they are known to be dead, {removal}");
-    Some(Problem::public(kind, message, remedy))
+    let remedy = Remedy::from("check the network and the peers; once they are known to be dead, ");
+    Some(kind.public(message, remedy + removal(named, presence, members)))
 }
 
 /// How an operator makes the node stop expecting these peers.
-fn removal(peers: &[&SavedPeer], presence: &Snapshot, members: &Members) -> String {
+fn removal(peers: &[&SavedPeer], presence: &Snapshot, members: &Members) -> Remedy {
     if peers.iter().any(|peer| peer.name.is_empty()) {
-        return "stop this node and delete its state file".to_owned();
+        return "stop this node and delete its state file".into();
     }
 
     // `forget` refuses a member that is listed as live.
     let needs_eviction = |peer: &&SavedPeer| members.get(&peer.name).is_some_and(Member::is_live);
-    let command = |peer: &&SavedPeer| {
-        let name = text::shell_operand(&peer.name);
-        match needs_eviction(peer) {
-            true => format!("`headcount evict --for 1s {name}`"),
-            false if presence.has_met_peer() => "`headcount forget --all-down`".to_owned(),
-            false => format!("`headcount forget {name}`"),
-        }
+    let command = |peer: &&SavedPeer| match needs_eviction(peer) {
+        true => ("evict --for 1s", Some(peer.name.clone())),
+        false if presence.has_met_peer() => ("forget --all-down", None),
+        false => ("forget", Some(peer.name.clone())),
     };
-    let commands = Vec::from_iter(BTreeSet::from_iter(peers.iter().map(command))).join(", ");
+    let mut remedy = Remedy::default();
+    for (place, (command, name)) in
+        BTreeSet::from_iter(peers.iter().map(command)).iter().enumerate()
+    {
+        let command = name.iter().fold(Part::command(*command), |it, name| it.operand(name));
+        remedy = remedy + if place == 0 { "run " } else { ", " } + command;
+    }
     match peers.iter().any(needs_eviction) {
-        true => format!(
-            "run {commands}; this removes each peer and bans its name for only one second, so \
-             its host can rejoin after a reboot"
-        ),
-        false => format!("run {commands}"),
+        true => {
+            remedy
+                + "; this removes each peer and bans its name for only one second, so its host can \
+                   rejoin after a reboot"
+        }
+        false => remedy,
     }
 }
 
@@ -89,6 +91,7 @@ mod tests {
         let live = SavedPeer::new(members.get("p0").unwrap(), 0);
         let unlisted = SavedPeer { name: "gone".to_owned(), ..live.clone() };
         let advice = removal(&[&live, &unlisted], &Snapshot::default(), &members);
+        let advice = advice.render(crate::diagnosis::Reader::Embedder);
         let commands = "run `headcount evict --for 1s p0`, `headcount forget gone`; this removes";
         assert!(advice.starts_with(commands), "{advice}");
     }

@@ -10,13 +10,19 @@ use headcount_state::{Serving, Status};
 use headcount_swim::{ClusterHealth, HealthLevel, Member};
 
 use crate::base::listing::Listing;
-use crate::diagnosis::Problem;
+use crate::diagnosis::{Part, Problem, Remedy};
 
 /// The remedy for a member that has fallen silent together with others. If both sides of a
 /// partition forgot each other's members, both would be healthy, and nothing would report the split
 /// any more.
-pub(super) const SILENT_TOGETHER: &str = "several members fell silent together, so check for a network partition \
-                                          first; if they are really dead, restart them or run `headcount forget --all-down`";
+pub(super) fn silent_together() -> Remedy {
+    Remedy::from("several members fell silent together, so check for a network partition first; if")
+        + restart_or_forget()
+}
+
+fn restart_or_forget() -> Remedy {
+    Remedy::from(" they are really dead, restart them or run ") + Part::command("forget --all-down")
+}
 
 /// The verdicts of one partition are at most this many detection times apart.
 const VERDICT_GAP_MAX: u32 = 4;
@@ -51,12 +57,11 @@ pub(super) fn of_partition(
 
 /// The problem of a likely partition, for which `finding` is the evidence.
 fn cut_off(finding: &str, address: SocketAddr) -> Problem {
-    let remedy = format!(
-        "check the network first: on a host that reaches all members, `headcount view --census --node {address}` \
-         (with the cluster's keys, if any) finds silent members that still run. If they are really dead, restart them \
-         or run `headcount forget --all-down`"
-    );
-    Problem::public(ProblemKind::CutOff, format!("{finding}: probably a network partition"), remedy)
+    let remedy = Remedy::from("check the network first: on a host that reaches all members, ")
+        + Part::command("view --census").at_node(address)
+        + " (with the cluster's keys, if any) finds silent members that still run. If"
+        + restart_or_forget();
+    ProblemKind::CutOff.public(format!("{finding}: probably a network partition"), remedy)
 }
 
 /// The zones that have failed members and no live member.
@@ -105,8 +110,11 @@ pub(super) fn of_serving(health: &ClusterHealth, listing: &Listing) -> Option<Pr
     let not_serving = members.live_len() - draining;
     let message = format!("no member takes work: {draining} draining, {not_serving} not serving");
     let remedy = match draining {
-        0 => "repair the services of the members",
-        _ => "end the drain of a member, as with `headcount undrain`",
+        0 => Remedy::from("repair the services of the members"),
+        _ => {
+            let undrain = Part::command("undrain").needs_agent(", as with ", "");
+            Remedy::from("end the drain of a member") + undrain.or_method("set_serving")
+        }
     };
-    Some(Problem::public(ProblemKind::NoneServing, message, remedy))
+    Some(ProblemKind::NoneServing.public(message, remedy))
 }

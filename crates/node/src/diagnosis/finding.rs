@@ -1,4 +1,4 @@
-//! The one type of finding.
+//! The one type of finding. Its public name is `Problem`, also for a warning or a note.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,9 +8,32 @@ use serde::{Deserialize, Serialize};
 use tracing::field::display;
 
 use super::kind::ProblemKind;
+use super::remedy::{Part, Reader, Remedy, render};
 use crate::base::text::redact;
 
-/// A problem, and what to do about it.
+/// How serious a finding is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Severity {
+    /// Nothing is wrong now, but a later operation will fail. A note changes no exit code.
+    Note,
+    /// The present state of a group of leaders, which becomes a problem if it lasts.
+    Warning,
+    /// Something is wrong now.
+    #[default]
+    #[serde(other)]
+    Problem,
+}
+
+impl Severity {
+    fn is_problem(&self) -> bool {
+        *self == Severity::Problem
+    }
+}
+
+/// A problem, and what to do about it. Notes and warnings have this type too.
 #[derive(Clone, Debug, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
@@ -32,7 +55,17 @@ pub struct Problem {
     /// if empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub replaced_by: BTreeMap<String, String>,
-    /// See [`Problem::without_secrets`].
+    /// How serious this finding is. Absent from JSON for a problem.
+    #[serde(default, skip_serializing_if = "Severity::is_problem")]
+    pub severity: Severity,
+    /// The group of leaders that this finding concerns. Absent from JSON if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// The remedy in parts, so that a client can add its flags to the commands. Absent unless the
+    /// remedy has a command for this node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    remedy_parts: Vec<Part>,
+    /// See [`ProblemKind::public`].
     #[serde(skip)]
     pub(crate) has_no_secrets: bool,
 }
@@ -40,10 +73,10 @@ pub struct Problem {
 /// A problem equals its copy from JSON, which lacks the private mark.
 impl PartialEq for Problem {
     fn eq(&self, other: &Problem) -> bool {
-        let Problem { kind, about, text, message, remedy, replaced_by, has_no_secrets: _ } = self;
+        let Problem { kind, about, text, message, remedy, replaced_by, severity, group, .. } = self;
         (kind, about, text, message, remedy)
             == (&other.kind, &other.about, &other.text, &other.message, &other.remedy)
-            && *replaced_by == other.replaced_by
+            && (replaced_by, severity, group) == (&other.replaced_by, &other.severity, &other.group)
     }
 }
 
@@ -89,7 +122,7 @@ impl Problem {
     /// - `table_full`: the member table is 70 % full.
     /// - `voters`: voters are silent, stopped, behind with their log, too slow for the shortest
     ///   lease, or have different lists.
-    pub const KINDS: &[&str] = ProblemKind::NAMES;
+    pub const KINDS: &[&str] = ProblemKind::PROBLEMS;
 
     /// Creates an application-defined problem, to be reported with a [`ProblemReporter`](crate::ProblemReporter). The
     /// `kind` argument is an identifier in snake case. The `text` argument says what is wrong. Add
@@ -104,79 +137,90 @@ impl Problem {
             text,
             remedy: None,
             replaced_by: BTreeMap::new(),
+            severity: Severity::Problem,
+            group: None,
+            remedy_parts: Vec::new(),
             has_no_secrets: false,
         }
-    }
-
-    /// As [`Problem::custom`], for one of [`Problem::KINDS`].
-    #[doc(hidden)]
-    pub fn of(kind: ProblemKind, text: impl Into<String>) -> Problem {
-        Problem::custom(kind.as_str(), text)
-    }
-
-    /// `None` for a problem of the application, or of a later release.
-    #[doc(hidden)]
-    pub fn known_kind(&self) -> Option<ProblemKind> {
-        ProblemKind::parse(&self.kind)
-    }
-
-    #[doc(hidden)]
-    pub fn is(&self, kind: ProblemKind) -> bool {
-        self.kind == kind.as_str()
     }
 
     /// Sets the remedy: advice on how to fix this problem.
     #[must_use]
     pub fn with_remedy(self, remedy: impl Into<String>) -> Problem {
-        let remedy = redact(&remedy.into()).into_owned();
-        let text = format!("{}; {remedy}", self.message);
-        Problem { text, remedy: Some(remedy), has_no_secrets: false, ..self }
+        let mut problem = Problem { remedy_parts: Vec::new(), has_no_secrets: false, ..self };
+        problem.set_remedy(redact(&remedy.into()).into_owned());
+        problem
     }
 
-    /// Marks the texts as holding nothing but names, addresses and numbers. Inspectors get no other
-    /// texts.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn without_secrets(self) -> Problem {
+    fn set_remedy(&mut self, remedy: String) {
+        self.text = format!("{}; {remedy}", self.message);
+        self.remedy = Some(remedy);
+    }
+
+    /// Marks the texts as [public](ProblemKind::public).
+    pub(crate) fn without_secrets(self) -> Problem {
         Problem { has_no_secrets: true, ..self }
     }
 
-    /// As [`Problem::new`], for texts [without secrets](Problem::without_secrets).
-    pub(crate) fn public(
-        kind: ProblemKind,
-        message: impl Into<String>,
-        remedy: impl Into<String>,
-    ) -> Problem {
-        Problem::new(kind, message, remedy).without_secrets()
-    }
-
-    pub(crate) fn new(
-        kind: ProblemKind,
-        message: impl Into<String>,
-        remedy: impl Into<String>,
-    ) -> Problem {
-        Problem::of(kind, message).with_remedy(remedy)
-    }
-
-    /// For the text of an error or an event, which may end with one of these remedies.
-    pub(crate) fn ending_in(kind: ProblemKind, text: &str, remedies: &[&str]) -> Problem {
-        let with = |remedy: &&str| {
-            let message = text.strip_suffix(format!("; {remedy}").as_str())?;
-            Some(Problem::new(kind, message, *remedy))
-        };
-        remedies.iter().find_map(with).unwrap_or_else(|| Problem::of(kind, text))
+    pub(crate) fn replacing(self, replaced_by: BTreeMap<String, String>) -> Problem {
+        Problem { replaced_by, ..self }
     }
 
     pub(crate) fn about(self, about: impl ToString) -> Problem {
         Problem { about: Some(redact(&about.to_string()).into_owned()), ..self }
     }
 
-    /// Writes the warning about this problem.
+    /// Writes the warning about this finding.
     pub(crate) fn log(&self, fields: LogFields<'_>) {
         let LogFields { peer, direction, error } = fields;
+        if self.severity == Severity::Note {
+            return tracing::event!(tracing::Level::WARN, note = %self.kind, "{self}");
+        }
         let peer = peer.map(display);
         let error = error.map(display);
         tracing::event!(tracing::Level::WARN, problem = %self.kind, peer, direction, error, "{self}");
+    }
+}
+
+impl ProblemKind {
+    /// The kind of a finding. `None` if it is the application's, or that of a later release.
+    pub fn of(finding: &Problem) -> Option<ProblemKind> {
+        ProblemKind::parse(&finding.kind)
+    }
+
+    /// Whether a finding is of this kind.
+    pub fn matches(self, finding: &Problem) -> bool {
+        finding.kind == self.as_str()
+    }
+
+    /// A finding of this kind, without a remedy. Its texts may quote a path, a file or the output of
+    /// a command, so they are not sent to inspectors.
+    pub fn finding(self, message: impl Into<String>) -> Problem {
+        let is_note = ProblemKind::NOTES.contains(&self.as_str());
+        let severity = if is_note { Severity::Note } else { Severity::Problem };
+        Problem { severity, ..Problem::custom(self.as_str(), message) }
+    }
+
+    /// As [`ProblemKind::finding`], with a remedy.
+    pub fn private(self, message: impl Into<String>, remedy: impl Into<Remedy>) -> Problem {
+        let remedy = remedy.into();
+        let finding = self.finding(message).with_remedy(remedy.render(Reader::Embedder));
+        Problem { remedy_parts: remedy.into_parts(), ..finding }
+    }
+
+    /// As [`ProblemKind::private`], for texts that hold nothing but names, addresses and numbers.
+    /// Inspectors get only such texts.
+    pub fn public(self, message: impl Into<String>, remedy: impl Into<Remedy>) -> Problem {
+        self.private(message, remedy).without_secrets()
+    }
+}
+
+impl Reader<'_> {
+    /// Rewrites `remedy` and `text` for this reader. A finding from release 0.1.12 stays as it is.
+    pub fn adapt(self, finding: &mut Problem) {
+        if !finding.remedy_parts.is_empty() {
+            finding.set_remedy(render(&finding.remedy_parts, self));
+        }
     }
 }
 
@@ -204,15 +248,14 @@ mod tests {
 
     #[test]
     fn a_problem_reads_as_a_sentence() {
-        let problem =
-            Problem::new(ProblemKind::Failed, "failed 2 s ago", "restart it").about("orders-1");
+        let problem = ProblemKind::Failed.private("failed 2 s ago", "restart it").about("orders-1");
         assert_eq!(problem.to_string(), "orders-1: failed 2 s ago; restart it");
         assert_eq!(Problem::custom("late", "it is late").to_string(), "it is late");
     }
 
     #[test]
     fn json_has_the_message_and_the_remedy_beside_the_text() {
-        let problem = Problem::new(ProblemKind::Late, "a; b is late", "wake 'a; b'");
+        let problem = ProblemKind::Late.private("a; b is late", "wake 'a; b'");
         let json = serde_json::json!({
             "kind": "late", "about": null, "text": "a; b is late; wake 'a; b'",
             "message": "a; b is late", "remedy": "wake 'a; b'",

@@ -40,7 +40,7 @@ pub(crate) fn of<'a>(names: impl Iterator<Item = &'a Name>) -> Option<Problem> {
     let message = format!(
         "this node has no protocol version in common with {list}, so bans and parameters may differ"
     );
-    Some(Problem::public(ProblemKind::OldRelease, message, release::REMEDY.as_str()))
+    Some(ProblemKind::OldRelease.public(message, release::REMEDY.as_str()))
 }
 
 #[cfg(test)]

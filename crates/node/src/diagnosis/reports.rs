@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
 
-use super::finding::{LogFields, Problem};
+use super::finding::{LogFields, Problem, Severity};
 
 /// A fault that occurs again after this time is a problem. A single burst is none.
 const BURST: Duration = Duration::from_secs(1);
@@ -44,7 +44,13 @@ impl ReportedProblems {
         let mut reports = lock(&self.0);
         reports.reporters.retain(|reporter| reporter.strong_count() > 0);
         reports.reporters.push(Arc::downgrade(&report));
-        ProblemReporter(report, AssertUnwindSafe(reports.span.clone().unwrap_or_else(Span::none)))
+        let span = AssertUnwindSafe(reports.span.clone().unwrap_or_else(Span::none));
+        ProblemReporter { report, span, is_quiet: false }
+    }
+
+    /// A reporter that logs nothing if `is_quiet`, as for a session, whose agent logs the same.
+    pub(crate) fn quiet_reporter(&self, is_quiet: bool) -> ProblemReporter {
+        ProblemReporter { is_quiet, ..self.reporter() }
     }
 
     /// Logs a problem, and lists it for as long as the node runs.
@@ -54,6 +60,14 @@ impl ReportedProblems {
     }
 
     pub(crate) fn list(&self) -> Vec<Problem> {
+        self.with_severity(Severity::Problem)
+    }
+
+    pub(crate) fn notes(&self) -> Vec<Problem> {
+        self.with_severity(Severity::Note)
+    }
+
+    fn with_severity(&self, severity: Severity) -> Vec<Problem> {
         let reports = lock(&self.0);
         let now = Instant::now();
         let current = reports.reporters.iter().filter_map(Weak::upgrade).filter_map(|report| {
@@ -61,7 +75,8 @@ impl ReportedProblems {
             let Report { problem, expires } = report.as_ref()?;
             expires.is_none_or(|at| now < at).then(|| problem.clone())
         });
-        reports.until_restart.iter().cloned().chain(current).collect()
+        let all = reports.until_restart.iter().cloned().chain(current);
+        all.filter(|finding| finding.severity == severity).collect()
     }
 }
 
@@ -83,7 +98,11 @@ impl ReportedProblems {
 /// ```
 #[derive(Debug)]
 #[must_use = "the problem ends when this is dropped"]
-pub struct ProblemReporter(Arc<Mutex<Option<Report>>>, AssertUnwindSafe<Span>);
+pub struct ProblemReporter {
+    report: Arc<Mutex<Option<Report>>>,
+    span: AssertUnwindSafe<Span>,
+    is_quiet: bool,
+}
 
 impl ProblemReporter {
     /// Sets the current problem, or clears it with `None`. A problem is logged unless it replaces a
@@ -98,12 +117,15 @@ impl ProblemReporter {
         problem: Option<Problem>,
         for_log: impl FnOnce(&Problem) -> Problem,
     ) {
-        let _in_node = self.1.enter();
+        let _in_node = self.span.enter();
         match (self.replace(problem.clone(), None), problem) {
+            _ if self.is_quiet => {}
             (Some(old), Some(new)) if old.kind == new.kind => {}
             (_, Some(new)) => for_log(&new).log(LogFields::default()),
-            (Some(old), None) => tracing::info!(problem = %old.kind, "solved: {}", old.message),
-            (None, None) => {}
+            (Some(old), None) if old.severity == Severity::Problem => {
+                tracing::info!(problem = %old.kind, "solved: {}", old.message);
+            }
+            (_, None) => {}
         }
     }
 
@@ -114,7 +136,7 @@ impl ProblemReporter {
 
     fn replace(&self, problem: Option<Problem>, expires: Option<Instant>) -> Option<Problem> {
         let report = problem.map(|problem| Report { problem, expires });
-        std::mem::replace(&mut *lock(&self.0), report).map(|old| old.problem)
+        std::mem::replace(&mut *lock(&self.report), report).map(|old| old.problem)
     }
 }
 

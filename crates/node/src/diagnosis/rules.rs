@@ -14,7 +14,7 @@ use crate::base::listing::Listing;
 use crate::base::stats::{Condition, Part};
 use crate::base::text;
 use crate::diagnosis::seeds::SeedProblems;
-use crate::diagnosis::{Problem, cluster};
+use crate::diagnosis::{Part as RemedyPart, Problem, Remedy, cluster};
 use crate::presence::quorum::{Basis, Quorum};
 
 /// At most this many members are named one by one.
@@ -33,7 +33,7 @@ pub(crate) fn of_names(cluster: &str, member: &str) -> Vec<Problem> {
         let message =
             format!("the name of this {what} is {name:?}, with quotes or blanks around it");
         let remedy = format!("if that is an accident, restart {who} with {clean:?}");
-        Problem::public(ProblemKind::QuotedName, message, remedy)
+        ProblemKind::QuotedName.public(message, remedy)
     };
     quoted.map(problem).collect()
 }
@@ -132,24 +132,21 @@ impl Diagnosis<'_> {
             0 => format!("{more} more members have problems"),
             count => format!("{more} more members have problems, including {count} replaced"),
         };
-        let problem =
-            Problem::public(ProblemKind::MoreMembers, message, "`headcount members` lists them");
-        Problem { replaced_by, ..problem }
+        let remedy = Remedy::from(RemedyPart::command("members")) + " lists them";
+        ProblemKind::MoreMembers.public(message, remedy).replacing(replaced_by)
     }
 
     fn of_process(&self) -> Option<Problem> {
         let Condition { running, stalled, last_tick, .. } = self.condition;
         if !running {
-            return Some(Problem::public(
-                ProblemKind::Stopped,
-                "the node has stopped",
-                "restart its process",
-            ));
+            return Some(
+                ProblemKind::Stopped.public("the node has stopped", "restart its process"),
+            );
         }
         stalled.then(|| {
             let message = format!("the protocol has not run for {:.1} s", last_tick.as_secs_f64());
             let remedy = "do not block the async runtime, and give the process more CPU time";
-            Problem::public(ProblemKind::Stalled, message, remedy)
+            ProblemKind::Stalled.public(message, remedy)
         })
     }
 
@@ -160,20 +157,19 @@ impl Diagnosis<'_> {
             Standing::Displaced { .. } => {
                 let owner = owner.map_or_else(String::new, |address| format!(" at {address}"));
                 let message = format!("another live process{owner} has the name {name}");
-                Some(Problem::public(
-                    ProblemKind::Displaced,
-                    message,
-                    "if both run, stop or rename one of them",
-                ))
+                Some(
+                    ProblemKind::Displaced
+                        .public(message, "if both run, stop or rename one of them"),
+                )
             }
             Standing::Evicted => {
                 let (left_ms, why) = self.ban.clone().unwrap_or_default();
                 let left = rough_duration(Duration::from_millis(left_ms));
                 let why = if why.is_empty() { why } else { format!(" ({why})") };
-                let name = text::shell_operand(name.as_ref());
                 let message = format!("an operator evicted this node for another {left}{why}");
-                let remedy = format!("`headcount unban {name}` lets it return");
-                Some(Problem::public(ProblemKind::Evicted, message, remedy))
+                let remedy = Remedy::from(RemedyPart::command("unban").operand(name.as_str()))
+                    + " lets it return";
+                Some(ProblemKind::Evicted.public(message, remedy))
             }
             Standing::BackingOff if !self.condition.not_reached => {
                 let left = rough_duration(self.rejoins_at.unwrap_or(self.now).since(self.now));
@@ -181,7 +177,7 @@ impl Diagnosis<'_> {
                     "this node was declared failed because its link loses packets; if the link stays as it is, it rejoins in {left}"
                 );
                 let remedy = "it rejoins once its links are good, so check its network and the load of its machine";
-                Some(Problem::public(ProblemKind::BackingOff, message, remedy))
+                Some(ProblemKind::BackingOff.public(message, remedy))
             }
             _ => None,
         }
@@ -199,36 +195,32 @@ impl Diagnosis<'_> {
             );
             let protocols = if self.tcp_only { "TCP" } else { "UDP and TCP" };
             let remedy = format!("advertise another address, or open the port for {protocols}");
-            problems.push(Problem::public(ProblemKind::NotReached, message, remedy));
+            problems.push(ProblemKind::NotReached.public(message, remedy));
         }
         let own = self.members.get(self.name.as_str()).filter(|_| !not_reached);
         problems.extend(own.and_then(|own| of_own_address(own, self.members)));
 
         if isolated {
             let message = "this node has no contact with any other member";
-            problems.push(Problem::public(ProblemKind::Isolated, message, "check its network"));
+            problems.push(ProblemKind::Isolated.public(message, "check its network"));
         }
 
         if late {
             let remedy = "give it or its machine more CPU time";
-            problems.push(Problem::public(ProblemKind::Late, "this process wakes up late", remedy));
+            problems.push(ProblemKind::Late.public("this process wakes up late", remedy));
         }
 
         if self.condition.loses_large_datagrams {
             let message = "large datagrams get lost and small ones arrive";
             let remedy = "correct the MTU of the network, or start the agents with a lower --datagram-budget, such as 1200 for an MTU of 1280";
-            problems.push(Problem::public(ProblemKind::Mtu, message, remedy));
+            problems.push(ProblemKind::Mtu.public(message, remedy));
         }
 
         if clock_difference_ms != 0 {
             let side = if clock_difference_ms > 0 { "behind" } else { "ahead of" };
             let by = rough_duration(Duration::from_millis(clock_difference_ms.unsigned_abs()));
             let message = format!("the clock of this node is {by} {side} those of its peers");
-            problems.push(Problem::public(
-                ProblemKind::Clock,
-                message,
-                "correct the one that is wrong",
-            ));
+            problems.push(ProblemKind::Clock.public(message, "correct the one that is wrong"));
         }
 
         problems
@@ -248,7 +240,7 @@ impl Diagnosis<'_> {
             };
             let message = format!("the voter {voter:?} matches no member");
             let remedy = format!("{remedy} in the voters of all members");
-            Problem::public(ProblemKind::UnknownVoter, message, remedy)
+            ProblemKind::UnknownVoter.public(message, remedy)
         })
     }
 
@@ -265,11 +257,7 @@ impl Diagnosis<'_> {
         let message = format!(
             "it has failed repeatedly, so it is damped and takes no work for another {left}"
         );
-        Some(Problem::public(
-            ProblemKind::Damped,
-            message,
-            "check its network and the load of its machine",
-        ))
+        Some(ProblemKind::Damped.public(message, "check its network and the load of its machine"))
     }
 
     fn of_flapping(&self, member: &Member) -> Option<Problem> {
@@ -277,7 +265,7 @@ impl Diagnosis<'_> {
         let remedy = "check its network and the load of its machine";
         member
             .is_flapping(self.now)
-            .then(|| Problem::public(ProblemKind::Flapping, message, remedy).about(member.name()))
+            .then(|| ProblemKind::Flapping.public(message, remedy).about(member.name()))
     }
 
     fn of_lossy_link(&self, member: &Member) -> Option<Problem> {
@@ -286,7 +274,7 @@ impl Diagnosis<'_> {
         let remedy = "check the network and the load of both hosts, starting with the host that has the most lossy links";
         member
             .is_live()
-            .then(|| Problem::public(ProblemKind::LossyLink, message, remedy).about(member.name()))
+            .then(|| ProblemKind::LossyLink.public(message, remedy).about(member.name()))
     }
 
     fn of_member(&self, member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
@@ -310,46 +298,38 @@ impl Diagnosis<'_> {
         let gone = self.listing.expired();
         let gone = gone.filter(move |it| missing.successor_of(it.id()).is_some() == are_replaced);
         gone.map(|it| {
-            Problem { kind: ProblemKind::Missing.as_str().to_owned(), ..self.of_failed(it, at) }
-                .about(it.name())
+            let mut problem = self.of_failed(it, at).about(it.name());
+            ProblemKind::Missing.as_str().clone_into(&mut problem.kind);
+            problem
         })
     }
 
     fn of_failed(&self, member: &Member, at: &ByAddress<'_>) -> Problem {
         let (name, address) = (member.name(), member.address());
         let ago = rough_duration(self.now.since(member.since()));
-        let forget = format!("`headcount forget {}`", text::shell_operand(name.as_str()));
+        let forget = RemedyPart::command("forget").operand(name.as_str());
 
         if let Some(host) = member.heard_from() {
             let message = format!(
                 "failed {ago} ago, but still sends from {host}: nobody reaches it at {address}, or its links are bad"
             );
-            return Problem::public(
-                ProblemKind::FailedButHeard,
-                message,
-                "`headcount doctor` there tells which",
-            );
+            return ProblemKind::FailedButHeard
+                .public(message, "`headcount doctor` there tells which");
         }
 
         if let Some(successor) = self.listing.missing.successor_of(member.id()) {
             let message = format!("failed {ago} ago: replaced by {successor} at {address}");
-            let problem = Problem::public(
-                ProblemKind::Failed,
-                message,
-                format!("{forget} removes it from the list"),
-            );
-            return Problem {
-                replaced_by: BTreeMap::from([(name.to_string(), successor.to_string())]),
-                ..problem
-            };
+            let remedy = Remedy::from(forget) + " removes it from the list";
+            let replaced_by = BTreeMap::from([(name.to_string(), successor.to_string())]);
+            return ProblemKind::Failed.public(message, remedy).replacing(replaced_by);
         }
 
         if let Some(occupant) = at.get(&address).and_then(|names| names.first()) {
             let message = format!("failed {ago} ago: another process answers at {address}");
-            let remedy = format!(
-                "{occupant} has its address now: restart {name} at another address, or {forget} if {occupant} has replaced it"
-            );
-            return Problem::public(ProblemKind::Failed, message, remedy);
+            let restart =
+                format!("{occupant} has its address now: restart {name} at another address, or ");
+            let remedy = Remedy::from(restart) + forget + format!(" if {occupant} has replaced it");
+            return ProblemKind::Failed.public(message, remedy);
         }
 
         let (why, remedy) = match member.evidence().map(|evidence| evidence.reason) {
@@ -362,10 +342,10 @@ impl Diagnosis<'_> {
         };
         let remedy =
             match cluster::fell_silent_with_others(member, self.listing, self.detection_time) {
-                true => cluster::SILENT_TOGETHER.to_owned(),
-                false => format!("{remedy}, or {forget} if it does not return"),
+                true => cluster::silent_together(),
+                false => Remedy::from(remedy) + ", or " + forget + " if it does not return",
             };
-        Problem::public(ProblemKind::Failed, format!("failed {ago} ago: {why}"), remedy)
+        ProblemKind::Failed.public(format!("failed {ago} ago: {why}"), remedy)
     }
 }
 
@@ -375,7 +355,7 @@ pub(crate) fn of_own_address(own: &Member, members: &Members) -> Option<Problem>
     let message = format!("{who} not reach this node at its advertised address {}", own.address());
     let remedy = "--advertise an address on a network that all members share, or check the routes and firewalls \
                   between the hosts";
-    Some(Problem::public(ProblemKind::PartiallyReachable, message, remedy))
+    Some(ProblemKind::PartiallyReachable.public(message, remedy))
 }
 
 /// `None` if the figures show no lasting loss. They start afresh when a slow link recovers, while
@@ -397,11 +377,7 @@ fn of_shared_address(member: &Member, at: &ByAddress<'_>) -> Option<Problem> {
     let message = format!(
         "it has the same address as {other}, {address}, so another process answers there for some members"
     );
-    Some(Problem::public(
-        ProblemKind::SharedAddress,
-        message,
-        "give each host an address of its own",
-    ))
+    Some(ProblemKind::SharedAddress.public(message, "give each host an address of its own"))
 }
 
 /// Whether two names differ only in case, in quotes, or in the domain that one of them lacks.
@@ -425,7 +401,7 @@ fn of_quorum(quorum: &Quorum) -> Option<Problem> {
             "let members leave, or restart all with a larger expected size",
         ),
     };
-    Some(Problem::public(ProblemKind::NoQuorum, message, remedy))
+    Some(ProblemKind::NoQuorum.public(message, remedy))
 }
 
 /// The member table is as full as [`Event::NearlyFull`](crate::Event::NearlyFull) reports it. The
@@ -434,7 +410,7 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
     (name == "records" && len * 10 >= bound.saturating_mul(7)).then(|| {
         let message = format!("the member table holds {len} of at most {bound} records");
         let remedy = "let restarted members keep their names, or shorten --tombstone-ttl";
-        Problem::public(ProblemKind::TableFull, message, remedy)
+        ProblemKind::TableFull.public(message, remedy)
     })
 }
 
@@ -442,13 +418,13 @@ fn of_table(&Part { name, len, bound, .. }: &Part) -> Option<Problem> {
 pub(crate) fn no_datagrams_over_tcp(member: &Member) -> Problem {
     let message = "it accepts streams, but does not answer the pings of this TCP-only node";
     let remedy = "start all members with --tcp-only, and upgrade those that are behind a proxy";
-    Problem::public(ProblemKind::NoDatagrams, message, remedy).about(member.name())
+    ProblemKind::NoDatagrams.public(message, remedy).about(member.name())
 }
 
 fn of_namesake(member: &Member, whose: &str) -> Option<Problem> {
     let message = format!("a process at {} has {whose} name and waits for it", member.namesake()?);
     let remedy = "if both run, stop that process, or rename it";
-    Some(Problem::public(ProblemKind::NameConflict, message, remedy))
+    Some(ProblemKind::NameConflict.public(message, remedy))
 }
 
 fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem> {
@@ -459,7 +435,7 @@ fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem
     if member.is_unreachable() {
         let message = "this node cannot reach it, and the cluster has not declared it failed";
         let remedy = "check its machine, and the network between the two";
-        return Some(Problem::public(ProblemKind::Unreachable, message, remedy));
+        return Some(ProblemKind::Unreachable.public(message, remedy));
     }
     if member.has_lost_datagrams() && tcp_only {
         return Some(no_datagrams_over_tcp(member));
@@ -470,11 +446,11 @@ fn of_live(member: &Member, members: &Members, tcp_only: bool) -> Option<Problem
             "open port {port} for UDP in both directions, and use one family of addresses; \
              if one of the two was restored from a snapshot of a virtual machine, restart it"
         );
-        return Some(Problem::public(ProblemKind::NoDatagrams, message, remedy));
+        return Some(ProblemKind::NoDatagrams.public(message, remedy));
     }
     let message = format!("{} not reach it, though others do", reporters(member, members)?);
     let remedy = "check the routes and firewalls between these hosts";
-    Some(Problem::public(ProblemKind::PartiallyReachable, message, remedy))
+    Some(ProblemKind::PartiallyReachable.public(message, remedy))
 }
 
 /// The members that cannot reach `member`, as the subject of a sentence. `None` if there are none.

@@ -56,7 +56,7 @@ impl SeedProblems {
     /// `reported` has the errors of the sources.
     pub(super) fn list(&self, is_joining: bool, reported: &[Problem]) -> Vec<Problem> {
         let is_empty =
-            self.none_listed && reported.iter().all(|it| !it.is(ProblemKind::SeedSource));
+            self.none_listed && reported.iter().all(|it| !ProblemKind::SeedSource.matches(it));
         let mut failing = Vec::from_iter(
             self.failing.iter().map(|(seed, (error, cause))| self.of_seed(*seed, error, *cause)),
         );
@@ -97,11 +97,11 @@ impl SeedProblems {
                 "this node is bound to the loopback address {bound}, from which it reaches no other host"
             );
             let remedy = "give --bind an IP address that other hosts reach; /etc/hosts often maps a host's own name to loopback";
-            return Problem::public(ProblemKind::SeedSilent, message, remedy).about(seed);
+            return ProblemKind::SeedSilent.public(message, remedy).about(seed);
         }
         let problem = self.with_port_hint(failing_seed(seed, error, cause), seed, error);
         let (Some(name), Some(kind), true) =
-            (self.names.host_of(seed), problem.known_kind(), is_down(&problem))
+            (self.names.host_of(seed), ProblemKind::of(&problem), is_down(&problem))
         else {
             return problem;
         };
@@ -110,7 +110,7 @@ impl SeedProblems {
             "if that host is dead, remove it from the DNS name {name}; otherwise {}",
             problem.remedy.as_deref().unwrap_or_default()
         );
-        Problem::public(kind, message, remedy).about(seed)
+        kind.public(message, remedy).about(seed)
     }
 
     /// The original text of a seed is not available, so any seed on the default port may lack its
@@ -131,7 +131,7 @@ impl SeedProblems {
 }
 
 fn is_down(problem: &Problem) -> bool {
-    matches!(problem.known_kind(), Some(ProblemKind::SeedRefused | ProblemKind::SeedSilent))
+    matches!(ProblemKind::of(problem), Some(ProblemKind::SeedRefused | ProblemKind::SeedSilent))
 }
 
 fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Problem {
@@ -142,11 +142,11 @@ fn failing_seed(seed: SocketAddr, error: &SeedError, cause: Option<Cause>) -> Pr
         SeedError::Rejected { .. } | SeedError::Parameters(_) => ProblemKind::SeedRejects,
         _ => ProblemKind::SeedSilent,
     };
-    let mut problem = Problem::ending_in(kind, &error.to_string(), &ENDINGS);
-    if problem.remedy.is_none() {
-        problem = problem.with_remedy(remedy(error, cause));
-    }
-    problem.without_secrets().about(seed)
+    let text = error.to_string();
+    let split = |ending| Some((text.strip_suffix(ending)?.strip_suffix("; ")?, ending));
+    let (message, remedy) =
+        ENDINGS.into_iter().find_map(split).unwrap_or_else(|| (&text, remedy(error, cause)));
+    kind.public(message, remedy).about(seed)
 }
 
 /// The remedy for an error whose text has none.
@@ -184,11 +184,11 @@ fn remedy(error: &SeedError, cause: Option<Cause>) -> &'static str {
 /// The problem of a seed, given as `host:port`, whose lookup has failed.
 pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
     if let Some((message, remedy)) = port_as_host(seed) {
-        return Problem::new(ProblemKind::SeedUnresolved, format!("the seed {message}"), remedy);
+        return ProblemKind::SeedUnresolved.private(format!("the seed {message}"), remedy);
     }
     if let Some((message, remedy)) = ambiguity(seed).as_ref().and_then(|it| it.split_once("; ")) {
         let message = format!("the seed {seed:?} {message}");
-        return Problem::new(ProblemKind::SeedUnresolved, message, remedy);
+        return ProblemKind::SeedUnresolved.private(message, remedy);
     }
 
     let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host);
@@ -209,7 +209,7 @@ pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
                       pod waits for ever. Name servers cache \"no such name\", usually for 30 s";
         (error.to_owned(), remedy)
     };
-    Problem::new(ProblemKind::SeedUnresolved, format!("the seed {message}"), remedy)
+    ProblemKind::SeedUnresolved.private(format!("the seed {message}"), remedy)
 }
 
 /// Whether a name has the form `_service._tcp.domain`, or a prefix with which other programs ask
@@ -224,32 +224,32 @@ fn is_srv(host: &str) -> bool {
 pub(crate) fn slow_seed(seed: &str) -> Problem {
     let message = format!("the seed {seed:?} does not resolve: no answer from the name server yet");
     let remedy = "check that each name server in /etc/resolv.conf answers";
-    Problem::new(ProblemKind::SeedUnresolved, message, remedy)
+    ProblemKind::SeedUnresolved.private(message, remedy)
 }
 
 pub(crate) fn seed_is_itself() -> Problem {
     let message = "all seeds are this node itself";
     let remedy = "add another member as a seed; to start the cluster here, remove all seeds or set --bootstrap-expect 1";
-    Problem::public(ProblemKind::SeedIsItself, message, remedy)
+    ProblemKind::SeedIsItself.public(message, remedy)
 }
 
 pub(crate) fn pass_through_seed(seed: SocketAddr) -> Problem {
     let message = "this seed always leads to this node itself, because the host has a local route for it, as behind a \
                    pass-through load balancer";
     let remedy = "use a DNS name that lists the members' own addresses as the seed";
-    Problem::public(ProblemKind::SeedIsItself, message, remedy).about(seed)
+    ProblemKind::SeedIsItself.public(message, remedy).about(seed)
 }
 
 fn no_seed_listed() -> Problem {
     let remedy = "let the seed file or the source list a running member";
-    Problem::public(ProblemKind::SeedSource, "no source has listed a seed yet", remedy)
+    ProblemKind::SeedSource.public("no source has listed a seed yet", remedy)
 }
 
 fn too_few_members((seen, expected): (usize, usize)) -> Problem {
     let message =
         format!("this node sees {seen} of the {expected} members that a new cluster waits for");
     let remedy = "start the others, and run `headcount doctor` there; or lower --bootstrap-expect";
-    Problem::public(ProblemKind::TooFewMembers, message, remedy)
+    ProblemKind::TooFewMembers.public(message, remedy)
 }
 
 #[cfg(test)]

@@ -42,7 +42,8 @@ impl<T: Transport> Driver<T> {
         }
         resolved.all.retain(|seed| !self.join_attempts.is_self(*seed));
         self.address_watch.set_seeds(&resolved);
-        self.note_seeds(&resolved.configured);
+        let names = &self.join_attempts.problems().names;
+        self.watchers.notes.set_seeds(&resolved.configured, &self.engine, names);
         self.engine.set_seeds(resolved.all.clone());
         self.engine.set_configured_seeds(&resolved.configured);
         if self.publisher.previous().presence.is_ready() {
@@ -119,7 +120,7 @@ impl<T: Transport> Driver<T> {
         answer: &Result<usize, SeedError>,
     ) {
         if !matches!(answer, Err(SeedError::Unreachable(_))) {
-            self.notes.heard_seed(seed);
+            self.watchers.notes.heard_seed(seed);
         }
         let was_admitted = self.presence.is_admitted();
         self.presence.seed_answered(self.clock.now(), &self.engine, seed, answer);
@@ -131,7 +132,7 @@ impl<T: Transport> Driver<T> {
     /// joins. The seed's first frame brings a member, long before the attempt ends, and its caller
     /// may be gone. So this runs before the members are published.
     pub(super) fn catch_up_if_joining(&mut self) {
-        let knows_other_host = self.engine.independent_live_len() > 1;
+        let knows_other_host = self.engine.is_other_host_live();
         if self.join_attempts.take_join_from_alone(knows_other_host) {
             self.answers.store.catch_up();
         }

@@ -35,7 +35,7 @@ use crate::base::error::NodeError;
 use crate::base::random::random;
 use crate::base::task::spawn_blocking;
 use crate::base::text;
-use crate::diagnosis::{Problem, ProblemKind, ProblemReporter};
+use crate::diagnosis::{ProblemKind, ProblemReporter};
 use crate::published::command::Command;
 
 /// How often the key file is read, to notice a change.
@@ -234,7 +234,7 @@ pub(crate) async fn watch(
             Err(error) => {
                 let message =
                     format!("this node keeps its keys, and would not start again: {error}");
-                Some(Problem::new(ProblemKind::KeyFile, message, "restore the file"))
+                Some(ProblemKind::KeyFile.private(message, "restore the file"))
             }
         };
         reporter.set(problem);

@@ -78,7 +78,7 @@ impl Node {
             return Some("it has not learned yet which members are missing".to_owned());
         }
         if let Ok(Some(note)) = self.execute(Command::UnheardSeeds).await {
-            return Some(note.text());
+            return Some(note.text);
         }
         let quorum = self.quorum();
         let is_live = |name: &&String| self.member(name).is_some_and(|member| member.is_live());

@@ -28,7 +28,6 @@ use crate::base::error::NodeError;
 use crate::base::listing::Listing;
 use crate::base::stats::{Condition, NodeStats, Parameters, Part};
 use crate::base::task::{BoxedCall, boxed};
-use crate::diagnosis::note::Note;
 use crate::diagnosis::rules::Diagnosis;
 use crate::diagnosis::{Problem, ProblemReporter};
 use crate::files::history::SharedHistory;
@@ -505,11 +504,10 @@ impl Node {
         (report.parameters, report.set_at_ms)
     }
 
-    /// What is no problem now, but will make a later operation fail. Each text has its remedy, and
-    /// no secret.
+    /// What is no problem now, but will make a later operation fail.
     #[doc(hidden)]
-    pub fn notes(&self) -> Vec<String> {
-        self.inner.shared.notes.load().iter().map(Note::text).collect()
+    pub fn notes(&self) -> Vec<Problem> {
+        self.inner.shared.problems.notes()
     }
 
     /// The voters or the expected size with which this node has started.

@@ -67,11 +67,7 @@ impl Sealing {
             endpoint.stats.send_errors += 1;
             return self.failed_seals.report(|| {
                 let message = "this node drops datagrams because it cannot encrypt them";
-                Problem::public(
-                    ProblemKind::CannotEncrypt,
-                    message,
-                    "restart the node, and report this bug",
-                )
+                ProblemKind::CannotEncrypt.public(message, "restart the node, and report this bug")
             });
         };
         self.stats.overhead_sent += (sealed.len() - datagram.len()) as u64;
@@ -148,7 +144,7 @@ fn listed_and_revoked(keys: &KeyList) -> Option<Problem> {
     let remedy = format!(
         "remove the key, or remove `revoked {id}` if it refers to an older key with the same id"
     );
-    Some(Problem::public(ProblemKind::RevokedKey, message, remedy))
+    Some(ProblemKind::RevokedKey.public(message, remedy))
 }
 
 fn report(
@@ -159,11 +155,7 @@ fn report(
 ) {
     let from = canonical(from);
     refusals.occurred(LogFields { peer: Some(from), ..LogFields::default() }, || {
-        Problem::public(
-            ProblemKind::RefusedPeer,
-            format!("this node ignores {from}: {reason}"),
-            remedy,
-        )
+        ProblemKind::RefusedPeer.public(format!("this node ignores {from}: {reason}"), remedy)
     });
 }
 

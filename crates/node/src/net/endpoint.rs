@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::base::stats::SocketStats;
-use crate::diagnosis::{LogFields, Problem, ProblemKind, RecurringFault, ReportedProblems};
+use crate::diagnosis::{LogFields, ProblemKind, RecurringFault, ReportedProblems};
 use crate::transport::{PortNotShared, Transport};
 
 /// After this many consecutive errors, a transport is not asked for [`ERROR_PAUSE`].
@@ -150,7 +150,7 @@ impl ErrorBackoff {
             let message = format!("a socket of this node cannot {direction}{to}: {error}");
             let remedy =
                 "check the routes and the firewall of this host, and its limit of open files";
-            Problem::public(ProblemKind::Socket, message, remedy)
+            ProblemKind::Socket.public(message, remedy)
         });
     }
 

@@ -11,7 +11,7 @@ use headcount_wire::Facts;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::base::stats::Parameters;
-use crate::diagnosis::note::Note;
+use crate::diagnosis::Problem;
 
 /// A seed's answer: the number of live members now known, or why the seed did not let this node in.
 pub(crate) type SeedAnswer = (SocketAddr, Result<usize, SeedError>);
@@ -26,7 +26,7 @@ pub(crate) enum Command {
     /// Reply with the addresses of the seeds.
     Seeds(oneshot::Sender<Vec<SocketAddr>>),
     /// Reply with the note on the seeds behind which an older cluster may run.
-    UnheardSeeds(oneshot::Sender<Option<Note>>),
+    UnheardSeeds(oneshot::Sender<Option<Problem>>),
     /// Change this node's own attributes.
     SetAttributes(OwnAttributes, oneshot::Sender<Result<(), headcount_swim::Error>>),
     /// Report this node's load, in percent, with every heartbeat.

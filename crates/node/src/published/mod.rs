@@ -32,7 +32,6 @@ use self::saves::Saves;
 use self::state::Published;
 use crate::base::clock::{Clock, WallClock, WallSteps};
 use crate::diagnosis::ReportedProblems;
-use crate::diagnosis::note::Note;
 use crate::presence::doubt::Doubt;
 use crate::presence::saved::SavedPeer;
 
@@ -62,7 +61,6 @@ pub(crate) struct Shared {
     pub(crate) saves_maps: AtomicBool,
     pub(crate) wall: WallClock,
     pub(crate) problems: ReportedProblems,
-    pub(crate) notes: ArcSwap<Vec<Note>>,
     pub(crate) jobs: Arc<JobCounts>,
     /// Notified when the directory shows that a member has failed.
     pub(crate) verdicts: Notify,
@@ -122,7 +120,6 @@ impl Shared {
             #[cfg(feature = "testing")]
             frozen: watch::Sender::new(()),
             problems,
-            notes: ArcSwap::default(),
             jobs: Arc::default(),
             wall,
             key_holders: Mutex::default(),

@@ -11,7 +11,7 @@ use std::sync::{Mutex, PoisonError};
 use headcount_wire::Request;
 
 use crate::base::stats::CallStats;
-use crate::diagnosis::{Problem, ProblemKind, RecurringFault, ReportedProblems};
+use crate::diagnosis::{ProblemKind, RecurringFault, ReportedProblems};
 
 /// The name of the voters' service, in the agent and in all examples of every release.
 const VOTER_SERVICE: &str = "arbiter";
@@ -131,7 +131,7 @@ impl Overload {
         self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
             let message = format!("calls to its service {service} find no room");
             let remedy = "make fewer calls at once, or find out why they take long";
-            Problem::public(ProblemKind::Overloaded, message, remedy).about(member)
+            ProblemKind::Overloaded.public(message, remedy).about(member)
         });
     }
 
@@ -169,7 +169,7 @@ impl Overload {
                     "send fewer or smaller ones",
                 ),
             };
-            Problem::public(ProblemKind::Overloaded, message, remedy)
+            ProblemKind::Overloaded.public(message, remedy)
         });
     }
 }

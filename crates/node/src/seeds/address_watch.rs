@@ -265,7 +265,7 @@ impl AddressWatch {
         let message =
             format!("this node waits to join, because no address of its host matches {network}");
         let remedy = "bring up that network, or restart this node with another subnet or interface to advertise";
-        Some(Problem::public(ProblemKind::LocalAddress, message, remedy))
+        Some(ProblemKind::LocalAddress.public(message, remedy))
     }
 
     fn lost(&self, address: SocketAddr) -> Problem {
@@ -286,7 +286,7 @@ impl AddressWatch {
             }
         };
         let message = format!("the advertised address {} has left this host", address.ip());
-        Problem::public(ProblemKind::AddressLost, message, remedy)
+        ProblemKind::AddressLost.public(message, remedy)
     }
 }
 

@@ -80,12 +80,12 @@ pub(crate) fn problem(address: SocketAddr, bound: SocketAddr) -> Option<Problem>
              interface"
         );
         let remedy = "advertise a global or a unique local address";
-        return Some(Problem::public(ProblemKind::LocalAddress, message, remedy));
+        return Some(ProblemKind::LocalAddress.public(message, remedy));
     }
     (address.ip().is_loopback() && !bound.ip().is_loopback()).then(|| {
         let message = format!("other hosts cannot reach this node at {address}");
         let remedy = format!("advertise an address that they reach, or bind to {address} if all members are on this host");
-        Problem::public(ProblemKind::LocalAddress, message, remedy)
+        ProblemKind::LocalAddress.public(message, remedy)
     })
 }
 

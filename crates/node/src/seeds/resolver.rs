@@ -258,7 +258,7 @@ impl Resolver {
             }
             Err(error) => {
                 let message = format!("this node has stopped asking a source of seeds: {error}");
-                let problem = Problem::new(ProblemKind::SeedSource, message, "restart the node");
+                let problem = ProblemKind::SeedSource.private(message, "restart the node");
                 self.source_panic.set(Some(problem));
                 false
             }

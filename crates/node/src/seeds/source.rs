@@ -126,11 +126,8 @@ impl Source {
         self.was_asked = true;
         self.problem = problem.map(|error| {
             let message = format!("{outcome}: {error}");
-            Problem::new(
-                ProblemKind::SeedSource,
-                message,
-                "check the seed file, the seed command or the source",
-            )
+            ProblemKind::SeedSource
+                .private(message, "check the seed file, the seed command or the source")
         });
     }
 }

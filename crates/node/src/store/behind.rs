@@ -45,5 +45,5 @@ pub(super) fn problem(
         let remedy = if lags_itself { CHECK_NETWORK } else { "run `headcount doctor` there" };
         (member, message, remedy)
     };
-    Some(Problem::public(ProblemKind::KeysDiffer, message, remedy).about(member))
+    Some(ProblemKind::KeysDiffer.public(message, remedy).about(member))
 }

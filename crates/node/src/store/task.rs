@@ -170,7 +170,7 @@ impl StoreTask {
                 room / 1024
             );
             let remedy = "delete entries, or use maps with a lifetime";
-            Problem::public(ProblemKind::MapsFull, message, remedy)
+            ProblemKind::MapsFull.public(message, remedy)
         })
     }
 

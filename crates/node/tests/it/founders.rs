@@ -146,7 +146,7 @@ async fn a_new_cluster_is_not_caught_up_until_its_silent_seed_answers_refuses_or
         let a = cluster.node("a").clone();
         let reason = a.catching_up().await.unwrap();
         assert!(reason.contains("(127.0.0.3:7946)"), "{reason}");
-        assert_eq!(a.notes(), [reason]);
+        assert_eq!(Vec::from_iter(a.notes().into_iter().map(|note| note.text)), [reason]);
         assert!(a.store().is_synchronized());
 
         match ending {

@@ -85,7 +85,7 @@ async fn the_last_seed_has_the_note_only_without_a_peer() {
     }
     sleep(Duration::from_secs(5)).await;
     let notes = cluster.node("s1").notes();
-    assert!(matches!(&notes[..], [note] if note.contains("(127.0.0.2:7946)")), "{notes:?}");
+    assert!(matches!(&notes[..], [note] if note.text.contains("(127.0.0.2:7946)")), "{notes:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -121,7 +121,7 @@ async fn a_voter_that_has_left_is_noted_once_from_30_s_until_it_returns() {
             sleep(Duration::from_secs(3)).await;
             // Longer than the record of the voter lasts.
             expect_notes(&cluster, 1, 400).await;
-            assert!(cluster.node("a").notes()[0].starts_with("the voter \"c\" has left"));
+            assert!(cluster.node("a").notes()[0].text.starts_with("the voter \"c\" has left"));
             cluster.add("c", |builder| builder.voters(voters)).await;
             cluster.agreement().await;
             sleep(Duration::from_secs(2)).await;

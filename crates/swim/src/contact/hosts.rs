@@ -76,7 +76,7 @@ impl HostContact {
     /// Once per period. If a round of pings is due, returns the way that they must take.
     pub(crate) fn count_period(&mut self, shared: &SharedState, now: Time) -> Option<Tunnel> {
         let table = &shared.table;
-        if !table.is_member() || shared.leaving || !is_other_host_live(shared) {
+        if !table.is_member() || shared.leaving || !shared.is_other_host_live() {
             self.rounds = 0;
             self.idle_at = now;
             return None;
@@ -130,7 +130,7 @@ impl HostContact {
     pub(crate) fn hears_other_host(&self, shared: &SharedState, now: Time) -> bool {
         let is_silent = self.rounds >= SILENT_ROUNDS
             && self.heard.is_none_or_before(now - silence_limit(&shared.config));
-        is_other_host_live(shared) && !shared.isolated && !is_silent
+        shared.is_other_host_live() && !shared.isolated && !is_silent
     }
 
     /// The other hosts that are live, or have failed since the latest acknowledged ping.
@@ -142,11 +142,6 @@ impl HostContact {
         let hosts = hosts.filter(|record| !is_session(table, record.attributes));
         hosts.map(|record| (record.attributes.name.clone(), record.attributes.address)).collect()
     }
-}
-
-fn is_other_host_live(shared: &SharedState) -> bool {
-    let (live, _) = shared.independent_members();
-    live > 1
 }
 
 fn is_own_session(shared: &SharedState, id: MemberId) -> bool {

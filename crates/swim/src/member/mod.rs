@@ -20,9 +20,12 @@ pub use snapshot::Members;
 /// [proven dead](Member::is_proven_dead). If it restarts meanwhile, they show only the restart.
 pub const RESTART_GRACE: Duration = Duration::from_secs(1);
 
+/// The tag of an HTTP session, which holds the name of its agent.
+pub const SESSION_TAG: &str = "session";
+
 /// The name of the agent, if the member carries the tag of an HTTP session.
 pub(crate) fn agent_of(member: &Attributes) -> Option<&str> {
-    member.tags.get("session").map(String::as_str).filter(|agent| *agent != member.name.as_str())
+    member.tags.get(SESSION_TAG).map(String::as_str).filter(|agent| *agent != member.name.as_str())
 }
 
 /// A member as one node sees it. Cheap to clone.
@@ -146,7 +149,7 @@ impl Member {
     /// process may still run when the member's ports are closed.
     #[doc(hidden)]
     pub fn is_session(&self) -> bool {
-        self.tags().contains_key("session")
+        self.tags().contains_key(SESSION_TAG)
     }
 
     /// Whether this node may send work to the member. True if all of these conditions hold:

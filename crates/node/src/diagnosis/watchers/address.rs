@@ -22,14 +22,14 @@ const RETURN_PERIODS: u32 = 12;
 const ADDRESSES_MAX: usize = 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct AddressWarning {
+pub(super) struct AddressWarning {
     /// The advertised address, and since when this process has it.
     current: Option<(SocketAddr, Time)>,
     warned: VecDeque<SocketAddr>,
 }
 
 impl AddressWarning {
-    pub(crate) fn check(&mut self, now: Time, engine: &Engine, members: &Members) {
+    pub(super) fn check(&mut self, now: Time, engine: &Engine, members: &Members) {
         let address = engine.table().own_attributes().address;
         self.current.take_if(|(known, _)| *known != address);
         let (_, since) = *self.current.get_or_insert((address, now));

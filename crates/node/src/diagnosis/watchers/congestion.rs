@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headcount_state::Time;
 
-use crate::diagnosis::{Problem, ProblemKind, ProblemReporter};
+use crate::diagnosis::{ProblemKind, ProblemReporter};
 
 /// Congestion is a problem once messages have been withheld for this many periods, and ends after
 /// as many without.
@@ -12,7 +12,7 @@ const LASTING_PERIODS: u32 = 30;
 
 /// Follows the engine's count of withheld messages.
 #[derive(Debug)]
-pub(crate) struct CongestionWatch {
+pub(super) struct CongestionWatch {
     reporter: ProblemReporter,
     withheld: u64,
     /// When the count first and last rose during the current congestion.
@@ -20,11 +20,11 @@ pub(crate) struct CongestionWatch {
 }
 
 impl CongestionWatch {
-    pub(crate) fn new(reporter: ProblemReporter) -> CongestionWatch {
+    pub(super) fn new(reporter: ProblemReporter) -> CongestionWatch {
         CongestionWatch { reporter, withheld: 0, span: None }
     }
 
-    pub(crate) fn report(&mut self, now: Time, period: Duration, withheld: u64) {
+    pub(super) fn report(&mut self, now: Time, period: Duration, withheld: u64) {
         let lasting = period * LASTING_PERIODS;
         self.span.take_if(|(_, last)| now.since(*last) >= lasting);
         if std::mem::replace(&mut self.withheld, withheld) < withheld {
@@ -32,9 +32,7 @@ impl CongestionWatch {
         }
         let is_lasting = self.span.is_some_and(|(first, last)| last.since(first) >= lasting);
         self.reporter.set(is_lasting.then(|| {
-            Problem::public(
-                ProblemKind::Congested,
-                "packets to some members are delayed and lost, as in a full queue, so this node sends them fewer messages",
+            ProblemKind::Congested.public("packets to some members are delayed and lost, as in a full queue, so this node sends them fewer messages",
                 "give the link more bandwidth, prioritize the gossip port, or raise the detection time",
             )
         }));

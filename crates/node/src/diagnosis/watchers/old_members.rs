@@ -8,20 +8,18 @@ use headcount_swim::Members;
 use crate::diagnosis::{ProblemReporter, old_release};
 
 #[derive(Debug)]
-pub(crate) struct OldMembers {
+pub(super) struct OldMembers {
     names: BTreeMap<MemberId, Name>,
     reporter: ProblemReporter,
-    /// A session leaves the log to its agent.
-    is_quiet: bool,
 }
 
 impl OldMembers {
-    pub(crate) fn new(reporter: ProblemReporter, is_quiet: bool) -> OldMembers {
-        OldMembers { names: BTreeMap::new(), reporter, is_quiet }
+    pub(super) fn new(reporter: ProblemReporter) -> OldMembers {
+        OldMembers { names: BTreeMap::new(), reporter }
     }
 
     /// Looks only at the members that have changed, so that an idle node does no work.
-    pub(crate) fn follow(&mut self, members: &Members, changed: &[MemberId]) {
+    pub(super) fn follow(&mut self, members: &Members, changed: &[MemberId]) {
         let mut has_changed = false;
         for &id in changed {
             has_changed |= match members.shared(id).filter(|it| old_release::concerns(it)) {
@@ -30,9 +28,7 @@ impl OldMembers {
             };
         }
         if has_changed {
-            let set =
-                if self.is_quiet { ProblemReporter::set_without_log } else { ProblemReporter::set };
-            set(&self.reporter, old_release::of(self.names.values()));
+            self.reporter.set(old_release::of(self.names.values()));
         }
     }
 }

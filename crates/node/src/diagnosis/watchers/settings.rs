@@ -3,58 +3,42 @@
 
 use headcount_swim::{Config, Detector, Engine};
 
-use crate::diagnosis::{Problem, ProblemKind, ProblemReporter, ReportedProblems};
+use crate::diagnosis::{Part, ProblemKind, ProblemReporter, Remedy};
 
 #[derive(Debug)]
-pub(crate) struct SettingsWatch {
+pub(super) struct SettingsWatch {
     own: Box<Config>,
     /// Fast crash detection was turned on explicitly.
     wants_wills: bool,
-    /// An agent's sessions have its settings, and would repeat its warning.
-    is_quiet: bool,
     ignored: ProblemReporter,
     conflict: ProblemReporter,
 }
 
 impl SettingsWatch {
-    pub(crate) fn new(
+    pub(super) fn new(
         own: &Config,
         wants_wills: bool,
-        is_quiet: bool,
-        problems: &ReportedProblems,
+        reporter: impl Fn() -> ProblemReporter,
     ) -> SettingsWatch {
-        SettingsWatch {
-            own: Box::new(own.clone()),
-            wants_wills,
-            is_quiet,
-            ignored: problems.reporter(),
-            conflict: problems.reporter(),
-        }
+        let own = Box::new(own.clone());
+        SettingsWatch { own, wants_wills, ignored: reporter(), conflict: reporter() }
     }
 
     /// Until a node is ready, it does not know the parameters of its cluster.
-    pub(crate) fn report(&self, engine: &Engine, is_ready: bool) {
+    pub(super) fn report(&self, engine: &Engine, is_ready: bool) {
         if !is_ready {
             return;
         }
-        let set =
-            if self.is_quiet { ProblemReporter::set_without_log } else { ProblemReporter::set };
+        let set = || Part::command("set").needs_agent(" with ", "").or_method("set_parameters");
         let findings = without_effect(&self.own, engine.config(), self.wants_wills);
-        let remedy =
-            "change this node's configuration, or the cluster's parameters with `headcount set`";
-        set(
-            &self.ignored,
-            (!findings.is_empty())
-                .then(|| Problem::public(ProblemKind::SettingIgnored, findings.join("; "), remedy)),
-        );
-        let remedy =
-            "give all members the same parameters with `headcount set`, or upgrade this node";
-        set(
-            &self.conflict,
-            engine
-                .parameter_conflict()
-                .map(|reason| Problem::public(ProblemKind::ParametersDiffer, reason, remedy)),
-        );
+        self.ignored.set((!findings.is_empty()).then(|| {
+            let remedy = "change this node's configuration, or the cluster's parameters";
+            ProblemKind::SettingIgnored.public(findings.join("; "), Remedy::from(remedy) + set())
+        }));
+        self.conflict.set(engine.parameter_conflict().map(|reason| {
+            let remedy = Remedy::from("give all members the same parameters") + set();
+            ProblemKind::ParametersDiffer.public(reason, remedy + ", or upgrade this node")
+        }));
     }
 }
 

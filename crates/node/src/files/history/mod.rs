@@ -133,9 +133,6 @@ fn unrelated_file(path: &str) -> Problem {
     let message = format!(
         "{path} is not a history file, so this node leaves it unchanged and saves no history"
     );
-    Problem::new(
-        ProblemKind::HistoryFile,
-        message,
-        "choose another path or move that file, and restart this node",
-    )
+    ProblemKind::HistoryFile
+        .private(message, "choose another path or move that file, and restart this node")
 }

@@ -4,7 +4,7 @@ use tokio::task::JoinHandle;
 use super::SharedHistory;
 use super::file::HistoryFile;
 use crate::base::task::spawn_blocking;
-use crate::diagnosis::{Problem, ProblemKind, ProblemReporter};
+use crate::diagnosis::{ProblemKind, ProblemReporter};
 
 /// At most this many bytes of lines wait while the disk is busy. Beyond that they are dropped, and
 /// the whole file is rewritten from memory, which loses nothing.
@@ -101,9 +101,8 @@ impl Writer {
                 Some((format!("the history file is closed: {error}"), "restart this node"))
             }
         };
-        self.reporter.set(
-            problem.map(|(what, remedy)| Problem::new(ProblemKind::HistoryFile, what, remedy)),
-        );
+        self.reporter
+            .set(problem.map(|(what, remedy)| ProblemKind::HistoryFile.private(what, remedy)));
     }
 
     /// Writes all remaining lines and syncs them to disk.

@@ -175,7 +175,7 @@ impl StateFile {
                     "{cause}. This node cannot rename the file, so it runs without it and saves no state: {error}"
                 );
                 let remedy = "move the file away, or start the newer release again";
-                return Err(Problem::new(ProblemKind::StateFile, message, remedy));
+                return Err(ProblemKind::StateFile.private(message, remedy));
             }
         }
         self.newer_version = None;
@@ -198,7 +198,7 @@ impl StateFile {
             );
             let remedy = replace::mount_remedy(&error)
                 .unwrap_or("make sure that the folder exists, is writable and has room");
-            Problem::new(ProblemKind::StateFile, message, remedy)
+            ProblemKind::StateFile.private(message, remedy)
         })
     }
 }

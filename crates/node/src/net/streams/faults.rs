@@ -144,9 +144,7 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
         _ => format!(", and streams to {others} other members fail too"),
     };
     match &fault.latest {
-        Outcome::NotOpened(reason) => Problem::public(
-            ProblemKind::NoStreams,
-            format!(
+        Outcome::NotOpened(reason) => ProblemKind::NoStreams.public(format!(
                 "it answers pings, but no connection to {address} has opened for {span} ({reason}){others}"
             ),
             format!(
@@ -155,9 +153,7 @@ fn problem(address: SocketAddr, fault: &Fault, others: usize) -> Problem {
                 address.port()
             ),
         ),
-        _ => Problem::public(
-            ProblemKind::Mtu,
-            format!(
+        _ => ProblemKind::Mtu.public(format!(
                 "it answers pings and accepts connections, but transfers have stalled for {span}{others}: the \
                  network probably drops large packets (an MTU black hole)"
             ),

@@ -78,5 +78,5 @@ fn problem(failing: &BTreeSet<Arc<str>>) -> Option<Problem> {
     let keys = Vec::from_iter(failing.iter().take(NAMED_KEYS_MAX).map(quoted)).join(", ");
     let more = if failing.len() > NAMED_KEYS_MAX { " and more" } else { "" };
     let message = format!("{subject} failing: {keys}{more}");
-    Some(Problem::public(ProblemKind::JobsFailing, message, "this node's log has the errors"))
+    Some(ProblemKind::JobsFailing.public(message, "this node's log has the errors"))
 }

@@ -12,8 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use super::{describe, family};
 use crate::base::listing::Listing;
 use crate::base::stats::Condition;
-use crate::diagnosis::Problem;
-use crate::diagnosis::note::Note;
+use crate::diagnosis::{Problem, ProblemKind};
 use crate::handle::Node;
 use crate::presence::doubt::Doubt;
 use crate::presence::quorum::Quorum;
@@ -25,7 +24,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::R
     condition(encoder, &node.condition())?;
     doubt(encoder, node.doubt())?;
     problems(encoder, &node.problems())?;
-    notes(encoder, &node.shared().notes.load())?;
+    notes(encoder, &node.notes())?;
     quorum(encoder, &node.quorum())?;
     jobs(encoder, &node.shared().jobs)?;
     buffers(encoder, node)
@@ -156,16 +155,16 @@ fn problems(encoder: &mut DescriptorEncoder<'_>, problems: &[Problem]) -> fmt::R
     family(encoder, "problems", help, "kind", ConstGauge::new, counts)
 }
 
-fn notes(encoder: &mut DescriptorEncoder<'_>, notes: &[Note]) -> fmt::Result {
+fn notes(encoder: &mut DescriptorEncoder<'_>, notes: &[Problem]) -> fmt::Result {
     let help = "Conditions at this node that will make a later operation fail, by kind";
-    let count = |kind: &str| notes.iter().filter(|note| note.kind() == kind).count();
+    let count = |kind: &str| notes.iter().filter(|note| note.kind == kind).count();
     family(
         encoder,
         "notes",
         help,
         "kind",
         ConstGauge::new,
-        Note::KINDS.map(|kind| (kind, count(kind))),
+        ProblemKind::NOTES.iter().map(|kind| (*kind, count(kind))),
     )
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn reply(
         period_s,
         doubt: DoubtView::of(node),
         quorum: QuorumView::of(node),
-        notes: node.notes(),
+        notes: node.notes().into_iter().filter(|it| it.has_no_secrets).map(|it| it.text).collect(),
         voters: Some(node.configured_voters()),
         absent_peers: node
             .absent_peers()
@@ -111,7 +111,7 @@ fn has_observations(member: &Member) -> bool {
 /// of a file, a URL or the output of a command.
 fn for_inspector(problem: Problem) -> Problem {
     let kind = problem.kind.as_str();
-    let message = match problem.known_kind() {
+    let message = match ProblemKind::of(&problem) {
         _ if problem.has_no_secrets => return problem,
         Some(ProblemKind::CheckFailing) => "a health check of this node fails".to_owned(),
         Some(ProblemKind::CheckNotRun) => {

@@ -226,6 +226,11 @@ impl Engine {
         self.shared.independent_members().0
     }
 
+    /// Whether several hosts are live. Sessions belong to the host of their agent.
+    pub fn is_other_host_live(&self) -> bool {
+        self.shared.is_other_host_live()
+    }
+
     /// Whether this node hears no other member, although some are live or missing, or although a
     /// seed has stopped answering.
     pub fn is_isolated(&self) -> bool {

@@ -116,16 +116,5 @@ pub(crate) struct ForgetPreview {
     pub(crate) outcome: headcount::ForgetOutcome,
 }
 
-/// A ban.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub(crate) struct BanView {
-    /// Name of the member.
-    pub(crate) name: String,
-    /// When the ban ends, in Unix milliseconds.
-    pub(crate) until_ms: u64,
-    /// Why, in the operator's words.
-    pub(crate) reason: String,
-}
-
 /// New values of tags. Null removes a tag.
 pub(crate) type TagChanges = BTreeMap<String, Option<String>>;

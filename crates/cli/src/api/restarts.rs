@@ -1,6 +1,6 @@
 //! What a rolling restart or upgrade asks of an agent.
 
-use headcount::inspector::VotersView;
+use headcount::view::VotersView;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -18,9 +18,8 @@ pub(crate) struct CaughtUp {
 pub(crate) struct ReleaseView {
     /// Such as `0.2.0`. Null if the member is too old to tell.
     pub(crate) release: Option<String>,
-    /// The member's configured voters: `names` and `expected_size`. Absent if it has neither.
+    /// Absent unless the member has voters or an expected size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Object>)]
     pub(crate) voters: Option<VotersView>,
 }
 

@@ -3,12 +3,11 @@
 //! | predicate | caller | evidence | effect |
 //! |---|---|---|---|
 //! | [`sign_of_being_alone`] | `wait` | the problem `Alone` or `OldPeersSilent`, or a doubt with a silent peer | a warning, if the wait passes |
-//! | [`is_alone_since_start`] | `health` | both the problem `OldPeersSilent` and the doubt `alone` | exit code 1 |
+//! | [`is_alone_since_start`] | `health` | both the flag `old_peers_silent` and the doubt `alone` | exit code 1 |
 //! | [`is_alone_by_network_fault`] | `watch` | a doubt with several silent peers, and no failure without a reason | peers stay listed |
 //!
 //! The view of a node that is alone may still be trusted: [`super::Distrust`] is a separate test.
 
-use headcount::inspector::DoubtView;
 use headcount::view::{MemberView, View};
 use headcount::{Problem, ProblemKind};
 
@@ -16,10 +15,7 @@ use super::state::State;
 use crate::api::SESSION_TAG;
 
 /// Any finding that the node lacks its peers, in words.
-pub(crate) fn sign_of_being_alone<'a>(
-    view: &'a View,
-    doubt: Option<&DoubtView>,
-) -> Option<&'a str> {
+pub(crate) fn sign_of_being_alone(view: &View) -> Option<&str> {
     // A restarted node whose peers refuse connections reports `OldPeersSilent`, but is not in
     // doubt.
     let names_peers = |problem: &&Problem| {
@@ -28,7 +24,7 @@ pub(crate) fn sign_of_being_alone<'a>(
     match view.problems.iter().find(names_peers) {
         Some(problem) => Some(&problem.message),
         // While a node's protocol task is stalled, its doubt begins before the problem.
-        None if doubt.is_some_and(|doubt| doubt.silent_peers > 0) => {
+        None if view.doubt.as_ref().is_some_and(|doubt| doubt.silent_peers > 0) => {
             Some("it hears none of its peers")
         }
         None => None,
@@ -37,16 +33,16 @@ pub(crate) fn sign_of_being_alone<'a>(
 
 /// Whether the node has restarted, and has met none of its former peers.
 ///
-/// The problem does not suffice: it remains without a doubt if the saved peers refuse connections.
-pub(crate) fn is_alone_since_start(view: &View, doubt: Option<&DoubtView>) -> bool {
-    doubt.is_some_and(|doubt| doubt.reason == "alone")
-        && view.problems.iter().any(|problem| ProblemKind::OldPeersSilent.matches(problem))
+/// The flag does not suffice: it remains without a doubt if the saved peers refuse connections.
+pub(crate) fn is_alone_since_start(view: &View) -> bool {
+    view.doubt.as_ref().is_some_and(|doubt| doubt.reason == "alone")
+        && view.condition().old_peers_silent
 }
 
 /// Whether the agent's own network is the likely fault. If the only peer is silent, that peer is as
 /// likely to be dead.
-pub(crate) fn is_alone_by_network_fault(view: &View, doubt: Option<&DoubtView>) -> bool {
-    doubt.is_some_and(|doubt| doubt.silent_peers > 1)
+pub(crate) fn is_alone_by_network_fault(view: &View) -> bool {
+    view.doubt.as_ref().is_some_and(|doubt| doubt.silent_peers > 1)
         && !view.members.iter().any(|member| has_failed_without_reason(member, view))
 }
 

@@ -1,8 +1,8 @@
 //! Whether a view can be trusted, and which members its node cannot reach.
 
+use headcount::Status;
 use headcount::text::escape_controls;
 use headcount::view::{MemberView, View};
-use headcount::{Problem, ProblemKind, Status};
 
 use super::status::parse_status;
 
@@ -23,13 +23,13 @@ impl Distrust {
 
     /// The reasons that apply to a view, the most serious first.
     pub(crate) fn all(view: &View) -> impl Iterator<Item = Distrust> {
-        let has = |kind: ProblemKind| view.problems.iter().any(|problem| kind.matches(problem));
+        let condition = view.condition();
         let reasons = [
             (Distrust::NotJoined, !view.joined),
-            (Distrust::Stalled, has(ProblemKind::Stalled)),
+            (Distrust::Stalled, condition.stalled),
             // Hearing no peer is normal for the only live member.
-            (Distrust::Isolated, has(ProblemKind::Isolated) && view.live > 1),
-            (Distrust::NotReached, has(ProblemKind::NotReached)),
+            (Distrust::Isolated, condition.isolated && view.live > 1),
+            (Distrust::NotReached, condition.not_reached),
         ];
         reasons.into_iter().filter_map(|(distrust, applies)| applies.then_some(distrust))
     }
@@ -57,11 +57,6 @@ impl Distrust {
 /// Whether a node's view of its cluster can be trusted.
 pub(crate) fn is_sure(view: &View) -> bool {
     Distrust::of(view).is_none()
-}
-
-/// The problem that reports a likely partition, if the node has it.
-pub(crate) fn partition(view: &View) -> Option<&Problem> {
-    view.problems.iter().find(|problem| ProblemKind::CutOff.matches(problem))
 }
 
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no

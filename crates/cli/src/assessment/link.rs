@@ -74,7 +74,14 @@ mod tests {
             let status = if state == "down" { "failed" } else { "alive" };
             let members = vec![MemberView { unreachable: state == "cut", ..member(peer, status) }];
             let (view_id, contacts) = Default::default();
-            RemoteDocument { node: node.to_owned(), joined: true, view_id, members, contacts }
+            RemoteDocument {
+                node: node.to_owned(),
+                joined: true,
+                view_id,
+                members,
+                contacts,
+                ..Default::default()
+            }
         };
         let partition = "a and b both run, on different sides of a network partition";
         for (at_a, at_b, expected) in [

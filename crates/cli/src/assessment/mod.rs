@@ -4,6 +4,7 @@
 //! Commands, HTTP handlers and `watch` decide by these rules, and `show` presents the results. The
 //! rules read only what a node reports, so that a command can judge the view of any node.
 
+mod absent;
 mod alone;
 mod convergence;
 mod counts;
@@ -16,20 +17,22 @@ mod problems;
 mod sample;
 mod state;
 mod status;
+pub(crate) mod versions;
 mod views;
 
+pub(crate) use absent::{Absence, AbsentPeers, absent_for};
 pub(crate) use alone::{
     has_failed_without_reason, is_alone_by_network_fault, is_alone_since_start, is_peer,
     sign_of_being_alone,
 };
 pub(crate) use convergence::{Convergence, Evidence};
 pub(crate) use counts::{Counts, having, unreachable_in};
-pub(crate) use distrust::{Distrust, is_sure, is_unreachable, partition};
+pub(crate) use distrust::{Distrust, is_sure, is_unreachable};
 pub(crate) use history::Transition;
 pub(crate) use link::LinkFault;
 pub(crate) use name_order::{natural, sorted};
 pub(crate) use overall::Assessment;
-pub(crate) use problems::{general_problems, is_own_problem, lossy_peers};
+pub(crate) use problems::{general_problems, is_own_problem, lossy_peers, partition};
 pub(crate) use sample::SampledConvergence;
-pub(crate) use state::{State, is_refused, replaced_count, successor};
+pub(crate) use state::{State, is_refused, replaced_count, successor, vitals};
 pub(crate) use views::{Entry, Row, Seen, Sighting, Views};

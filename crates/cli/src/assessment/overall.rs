@@ -3,7 +3,7 @@
 use headcount::view::{MemberView, View};
 
 use super::counts::{Counts, having, unreachable_in};
-use super::distrust::{Distrust, partition};
+use super::distrust::Distrust;
 use super::state::State;
 
 /// What a view says about its cluster. The first variant that applies is chosen.
@@ -35,7 +35,7 @@ impl<'a> Assessment<'a> {
         }
         match Counts::of(view) {
             Counts { unreachable: 0, suspect: 0, down: 0, .. } => Assessment::all_up(view),
-            _ if partition(view).is_some() => Assessment::Partition,
+            _ if view.condition().cut_off => Assessment::Partition,
             Counts { down, .. } => {
                 let worst = if down > 0 { State::Down } else { State::Suspect };
                 let first = having(view, worst).chain(unreachable_in(view)).next();

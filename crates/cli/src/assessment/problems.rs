@@ -11,6 +11,11 @@ pub(crate) fn general_problems(view: &View) -> impl Iterator<Item = &Problem> {
     kinds.into_iter().flat_map(of_kind)
 }
 
+/// The problem that describes a likely partition, if the node has it.
+pub(crate) fn partition(view: &View) -> Option<&Problem> {
+    view.problems.iter().find(|problem| ProblemKind::CutOff.matches(problem))
+}
+
 /// The members to which the node keeps losing pings.
 pub(crate) fn lossy_peers(view: &View) -> impl Iterator<Item = &str> {
     let lossy = view.problems.iter().filter(|problem| ProblemKind::LossyLink.matches(problem));

@@ -4,7 +4,6 @@ use headcount::Status;
 use headcount::view::{MemberView, View};
 
 use super::convergence::{Convergence, Evidence};
-use super::distrust::partition;
 use super::status::parse_status;
 
 /// The [`Convergence`] of a sample of views, with its reason.
@@ -39,7 +38,7 @@ impl SampledConvergence {
         let silent = view.members.iter().filter(|member| is_silent(member)).count();
         let views = usize::from(compared > 0) + usize::from(agree < compared);
         match Convergence::of(Evidence { views, silent: silent > 0, ..Evidence::default() }) {
-            Convergence::Converged if partition(view).is_some() => {
+            Convergence::Converged if view.condition().cut_off => {
                 SampledConvergence::ConvergedOnThisSide { compared }
             }
             Convergence::Converged => SampledConvergence::Converged { compared },

@@ -1,6 +1,6 @@
 //! The state of a member. `show/state.rs` has its words, signs and colours.
 
-use headcount::view::{MemberView, View};
+use headcount::view::{MemberView, View, VitalsView};
 use headcount::{Problem, Status};
 use serde::Serialize;
 
@@ -44,6 +44,13 @@ impl State {
     pub(crate) fn is_live(self) -> bool {
         !matches!(self, State::Down | State::Left)
     }
+}
+
+/// The vitals of a member of `view`. A suspect member has only a load, in its contact.
+pub(crate) fn vitals(name: &str, view: &View) -> VitalsView {
+    let mut vitals = view.vitals.get(name).copied().unwrap_or_default();
+    vitals.load = vitals.load.or_else(|| view.contacts.iter().find(|it| it.name == name)?.load);
+    vitals
 }
 
 /// Whether a member is accused because its host refuses connections.

@@ -12,7 +12,6 @@ use headcount::{Member, Serving, Status};
 use serde::Serialize;
 
 use super::convergence::{Convergence, Evidence};
-use super::distrust::partition;
 use super::name_order::{natural, sorted};
 use super::state::State;
 use super::status::parse_status;
@@ -160,7 +159,7 @@ impl Views {
     /// knows from gossip.
     pub(crate) fn of(view: &View) -> Views {
         let census = view.census.clone();
-        let may_be_one_side = partition(view).is_some();
+        let may_be_one_side = view.condition().cut_off;
         let mut views = Views { census, may_be_one_side, ..Views::default() };
         views.add(&view.node, view.members.iter().map(Seen::from));
         let is_cut_off = |member: &&MemberView| {

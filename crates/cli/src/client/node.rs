@@ -16,7 +16,6 @@ use headcount::view::{MemberView, RemoteDocument, View};
 use headcount::{Builder, Node};
 
 use crate::api::restarts::ReleaseView;
-use crate::api::versions::VersionedView;
 use crate::api::{DEFAULT_CLUSTER, KEYS_VARIABLE, TICKET_VARIABLE};
 use crate::assessment::State;
 use crate::client::connect::resolve;
@@ -205,20 +204,7 @@ impl NodeClient {
     /// # Errors
     /// The member is unknown or has left, or does not answer.
     pub(crate) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
-        // The node may be reachable here only through a forwarded port, not at its own address.
-        if name == view.node {
-            return Ok(document(view.clone()));
-        }
-        Ok(document(self.inspect_member(view, name).await?.view))
-    }
-
-    /// As [`NodeClient::view_of`], with the version vector.
-    pub(super) async fn versioned_view_of(
-        &self,
-        view: &View,
-        name: &str,
-    ) -> Result<VersionedView, Failure> {
-        Ok(versioned(self.inspect_member(view, name).await?))
+        Ok(self.inspect_member(view, name).await?.into_document())
     }
 
     /// The release that a live member of `view` runs, and its voters. `None` if it does not answer.
@@ -229,7 +215,7 @@ impl NodeClient {
         };
         match found {
             Ok(found) if found.view.node == member.name => {
-                Some(ReleaseView::new(found.release, found.voters))
+                Some(ReleaseView::new(found.view.release, found.view.voters))
             }
             Err(InspectError::OldRelease(release)) => Some(ReleaseView::new(release, None)),
             _ => None,
@@ -237,6 +223,7 @@ impl NodeClient {
     }
 
     async fn inspect_member(&self, view: &View, name: &str) -> Result<Inspection, Failure> {
+        // The node may be reachable here only through a forwarded port, not at its own address.
         if name == view.node {
             return self.inspect().await;
         }
@@ -289,14 +276,14 @@ impl Asker for NodeClient {
         &'a self,
         view: &'a View,
         member: &'a MemberView,
-    ) -> BoxFuture<'a, Option<VersionedView>> {
+    ) -> BoxFuture<'a, Option<RemoteDocument>> {
         Box::pin(async move {
             if State::of(member) != State::Down {
-                return self.ask_member(view, member).await.ok().map(versioned);
+                return self.ask_member(view, member).await.ok().map(Inspection::into_document);
             }
             let found = self.inspect_down(member).await?;
             let is_outside = found.view.node == member.name && !found.view.joined;
-            (is_outside || still_runs(member, view, &found.view)).then(|| versioned(found))
+            (is_outside || still_runs(member, view, &found.view)).then(|| found.into_document())
         })
     }
 
@@ -334,15 +321,6 @@ fn failure(address: &str, error: &InspectError) -> Failure {
         _ => "pass --node the gossip address of a running node",
     };
     Failure::NoAnswer(format!("node {address}: {error}; {remedy}"))
-}
-
-fn versioned(found: Inspection) -> VersionedView {
-    VersionedView::new(document(found.view), &found.records)
-}
-
-pub(crate) fn document(view: View) -> RemoteDocument {
-    let View { node, joined, view_id, members, contacts, .. } = view;
-    RemoteDocument { node, joined, view_id, members, contacts }
 }
 
 #[cfg(test)]

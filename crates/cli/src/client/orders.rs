@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use headcount::ForgetOutcome;
 use headcount::inspector::{Done, Order};
-use headcount::view::{ReportView, View};
+use headcount::view::{HealthView, ReportView, View};
 use hyper::Method;
 use hyper::body::Bytes;
 
-use crate::api::absent::AbsentPeers;
 use crate::api::change::{Evict, Forget, ForgetPreview, Unban};
 use crate::api::error::Code;
-use crate::api::health::AgentHealth;
-use crate::api::vitals::ViewWithVitals;
 use crate::assessment::State;
 use crate::client::source::Source;
 use crate::client::{Agent, DEADLINE, escape};
@@ -20,15 +17,15 @@ use crate::failure::Failure;
 
 impl Source {
     /// The view, and the peers that the node expects or has expected.
-    pub(crate) async fn view_and_absent_peers(&self) -> Result<(View, AbsentPeers), Failure> {
+    pub(crate) async fn view_with_absent_peers(&self) -> Result<View, Failure> {
         match self {
-            Source::Agent(agent) => {
-                let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
-                Ok((view, absent_peers))
-            }
+            Source::Agent(agent) => agent.get("/v1/view").await,
             Source::Node(node) => {
-                let found = node.inspect().await?;
-                Ok((found.view, AbsentPeers(found.absent_peers)))
+                let mut view = node.inspect().await?.view;
+                if let Done::Absent(peers) = node.order(&Order::ListAbsent).await? {
+                    view.absent_peers = peers;
+                }
+                Ok(view)
             }
         }
     }
@@ -106,15 +103,15 @@ fn outcomes(done: Done) -> Vec<ForgetOutcome> {
 
 /// For an agent of 0.1.12, which tells no outcome.
 async fn guess_outcome(agent: &Agent, name: &str) -> Result<ForgetOutcome, Failure> {
-    let ViewWithVitals { view, absent_peers, .. } = agent.get("/v1/view").await?;
+    let view: View = agent.get("/v1/view").await?;
     let member = view.members.iter().find(|member| member.name == name);
     if member.is_some_and(|member| State::of(member).is_live()) {
         return Ok(ForgetOutcome::Live);
     }
     let report: ReportView = agent.get("/v1/report").await?;
-    let health: AgentHealth = agent.get("/v1/health").await?;
+    let health: HealthView = agent.get("/v1/health").await?;
     let is_known = member.is_some()
-        || absent_peers.0.contains_key(name)
+        || view.absent_peers.contains_key(name)
         || report.members.iter().any(|member| member.name == name)
         || health.remembered_peers.iter().any(|peer| peer == name);
     Ok(if is_known { ForgetOutcome::Forgotten } else { ForgetOutcome::Unknown })

@@ -1,21 +1,16 @@
 //! Where a command gets a view from: an agent, or any node.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::BoxFuture;
 use headcount::Reader;
-use headcount::inspector::DoubtView;
-use headcount::member::Ban;
-use headcount::view::{MemberView, RemoteDocument, View};
+use headcount::inspector::BanView;
+use headcount::view::{HealthView, MemberView, RemoteDocument, View};
 use hyper::Method;
 use hyper::body::Bytes;
 
-use crate::api::absent::AbsentPeers;
-use crate::api::change::BanView;
 use crate::api::error::Code;
-use crate::api::health::AgentHealth;
 use crate::api::restarts::ReleaseView;
-use crate::api::versions::VersionedView;
-use crate::api::vitals::{ViewWithVitals, Vitals};
-use crate::assessment::partition;
 use crate::client::node::{NodeArgs, NodeClient};
 use crate::client::survey::Asker;
 use crate::client::{Agent, DEADLINE, member_path};
@@ -61,82 +56,41 @@ impl Source {
     }
 
     pub(crate) async fn view(&self) -> Result<View, Failure> {
-        Ok(self.view_with_vitals().await?.view)
-    }
-
-    pub(crate) async fn view_with_vitals(&self) -> Result<ViewWithVitals, Failure> {
         match self {
             Source::Agent(agent) => {
-                let found: ViewWithVitals = agent.get("/v1/view").await?;
-                // Commands print the same with `--node`, which cannot tell the absent peers.
-                Ok(ViewWithVitals { absent_peers: AbsentPeers::default(), ..found })
+                // Commands print the same with `--node`, which gets no absent peers.
+                Ok(View { absent_peers: BTreeMap::new(), ..agent.get("/v1/view").await? })
             }
-            Source::Node(node) => {
-                let found = node.inspect().await?;
-                Ok(ViewWithVitals {
-                    view: found.view,
-                    vitals: Vitals(found.vitals),
-                    doubt: found.doubt,
-                    absent_peers: AbsentPeers::default(),
-                })
-            }
+            Source::Node(node) => Ok(node.inspect().await?.view),
         }
     }
 
-    /// The view and the health, with the same problems, and the node's doubt.
-    pub(crate) async fn view_and_health(
-        &self,
-    ) -> Result<(View, AgentHealth, Option<DoubtView>), Failure> {
-        let (view, mut health, doubt) = match self {
+    /// The view and the health, with the same problems.
+    pub(crate) async fn view_and_health(&self) -> Result<(View, HealthView), Failure> {
+        match self {
             // The view comes first, so that the level covers every failure that the view lists.
             Source::Agent(agent) => {
-                let found = self.view_with_vitals().await?;
-                (found.view, agent.get("/v1/health").await?, found.doubt)
+                let view = self.view().await?;
+                let problems = view.problems.clone();
+                Ok((view, HealthView { problems, ..agent.get("/v1/health").await? }))
             }
-            Source::Node(node) => {
-                let found = node.inspect().await?;
-                (
-                    found.view,
-                    AgentHealth {
-                        cluster: found.health,
-                        warnings: Vec::new(),
-                        findings: Vec::new(),
-                        period_s: Some(found.period_s),
-                        notes: found.notes,
-                        remembered_peers: Vec::new(),
-                    },
-                    found.doubt,
-                )
-            }
-        };
-        health.cluster.problems.clone_from(&view.problems);
-        Ok((view, health, doubt))
+            Source::Node(node) => node.inspect().await.map(|found| (found.view, found.health)),
+        }
     }
 
-    /// The view and the node's notes, to be printed as text. Notes are no problems, so a failed
-    /// request for them counts as none.
-    pub(crate) async fn view_and_notes(&self) -> Result<(View, Vec<String>), Failure> {
-        let (mut view, notes) = match self {
-            Source::Agent(agent) => {
-                let view = self.view().await?;
-                let health = agent.get::<AgentHealth>("/v1/health").await;
-                (view, health.map(|health| health.notes).unwrap_or_default())
-            }
-            Source::Node(node) => {
-                let found = node.inspect().await?;
-                (found.view, found.notes)
-            }
-        };
-        self.suggest_in(&mut view);
-        Ok((view, notes))
+    /// The sentences of the notes. Release 0.1.12 has them only in its health. Notes are no
+    /// problems, so a failed request for them counts as none.
+    pub(crate) async fn notes(&self, view: &View) -> Vec<String> {
+        if view.condition.is_some() {
+            return view.notes.iter().map(|note| note.text.clone()).collect();
+        }
+        self.view_and_health().await.map(|(_, health)| health.notes).unwrap_or_default()
     }
 
     pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {
-        let view =
-            |Ban { name, until_ms, reason }| BanView { name: name.to_string(), until_ms, reason };
         match self {
             Source::Agent(agent) => agent.get("/v1/bans").await,
-            Source::Node(node) => Ok(node.inspect().await?.bans.into_iter().map(view).collect()),
+            Source::Node(node) => Ok(node.inspect().await?.bans),
         }
     }
 
@@ -145,24 +99,10 @@ impl Source {
     pub(crate) async fn view_of(&self, view: &View, name: &str) -> Result<RemoteDocument, Failure> {
         match self {
             Source::Agent(agent) => {
-                agent.view_of(name).await.map_err(|failure| with_partition(failure, view, name))
-            }
-            Source::Node(node) => node.view_of(view, name).await,
-        }
-    }
-
-    /// As [`Source::view_of`], with the version vector.
-    pub(crate) async fn versioned_view_of(
-        &self,
-        view: &View,
-        name: &str,
-    ) -> Result<VersionedView, Failure> {
-        match self {
-            Source::Agent(agent) => {
                 let answer = agent.get(&format!("{}/view", member_path(name))).await;
                 answer.map_err(|failure| with_partition(failure, view, name))
             }
-            Source::Node(node) => node.versioned_view_of(view, name).await,
+            Source::Node(node) => node.view_of(view, name).await,
         }
     }
 
@@ -186,7 +126,8 @@ impl Source {
 
     /// Makes the commands in the remedies of `view` reach the same node.
     pub(crate) fn suggest_in(&self, view: &mut View) {
-        self.for_reader(|reader| view.problems.iter_mut().for_each(|it| reader.adapt(it)));
+        let findings = view.problems.iter_mut().chain(&mut view.notes);
+        self.for_reader(|reader| findings.for_each(|finding| reader.adapt(finding)));
     }
 
     /// Renders something for the user of this source.
@@ -211,11 +152,9 @@ impl Asker for Source {
         &'a self,
         view: &'a View,
         member: &'a MemberView,
-    ) -> BoxFuture<'a, Option<VersionedView>> {
+    ) -> BoxFuture<'a, Option<RemoteDocument>> {
         match self {
-            Source::Agent(_) => {
-                Box::pin(async { self.versioned_view_of(view, &member.name).await.ok() })
-            }
+            Source::Agent(_) => Box::pin(async { self.view_of(view, &member.name).await.ok() }),
             Source::Node(node) => node.ask(view, member),
         }
     }
@@ -229,10 +168,12 @@ impl Asker for Source {
 fn with_partition(failure: Failure, view: &View, name: &str) -> Failure {
     let member =
         view.members.iter().find(|member| member.name == name && member.status == "failed");
-    match (failure, member.and(partition(view))) {
-        (Failure::Input(text), Some(_)) => Failure::Input(format!(
-            "{text}. It may be behind a network partition: use --node instead, which asks it from this host"
-        )),
-        (failure, _) => failure,
+    match failure {
+        Failure::Input(text) if member.is_some() && view.condition().cut_off => {
+            Failure::Input(format!(
+                "{text}. It may be behind a network partition: use --node instead, which asks it from this host"
+            ))
+        }
+        failure => failure,
     }
 }

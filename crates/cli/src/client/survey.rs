@@ -16,10 +16,10 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use headcount::view::RemoteDocument;
 use headcount::view::{MemberView, View};
 use tokio::time::{Instant, timeout_at};
 
-use crate::api::versions::VersionedView;
 use crate::assessment::{Seen, State, Views, successor};
 
 /// This many live members are asked at a time.
@@ -40,7 +40,7 @@ pub(crate) trait Asker: Sync {
         &'a self,
         view: &'a View,
         member: &'a MemberView,
-    ) -> BoxFuture<'a, Option<VersionedView>>;
+    ) -> BoxFuture<'a, Option<RemoteDocument>>;
 
     /// Whether members that are listed as down can be asked. A node cannot ask them, because it is
     /// cut off itself.
@@ -51,7 +51,7 @@ pub(crate) trait Asker: Sync {
 pub(crate) struct Answer {
     pub(crate) name: String,
     /// `None` if the member is live in some view, and has not answered.
-    pub(crate) view: Option<VersionedView>,
+    pub(crate) view: Option<RemoteDocument>,
 }
 
 /// A survey in progress. Call [`Survey::next`] until it returns `None`.
@@ -63,7 +63,7 @@ pub(crate) struct Survey<'a> {
     /// Only these members are asked, all at once. `None`: any member.
     sample: Option<&'a BTreeSet<&'a str>>,
     waiting: VecDeque<MemberView>,
-    running: FuturesUnordered<BoxFuture<'a, (MemberView, Option<VersionedView>)>>,
+    running: FuturesUnordered<BoxFuture<'a, (MemberView, Option<RemoteDocument>)>>,
     /// The members that have answered, or were asked as live members.
     settled: BTreeSet<String>,
     /// The live members in the answers of members that are listed as down.
@@ -142,13 +142,13 @@ impl<'a> Survey<'a> {
             let (member, view) = self.running.next().await?;
             match (&view, State::of(&member).is_live()) {
                 (None, false) => continue,
-                (Some(answer), false) if !answer.view.joined => {
+                (Some(answer), false) if !answer.joined => {
                     self.not_joined.insert(member.name);
                     continue;
                 }
                 (None, true) => self.views.add_silent(&member.name, "no answer"),
                 (Some(answer), is_live) => {
-                    let members = &answer.view.members;
+                    let members = &answer.members;
                     self.views.add(&member.name, members.iter().map(Seen::from));
                     if !is_live {
                         self.settled.insert(member.name.clone());
@@ -193,7 +193,6 @@ fn live(members: &[MemberView]) -> impl Iterator<Item = &MemberView> {
 mod tests {
     use std::sync::Mutex;
 
-    use headcount::view::RemoteDocument;
     use serde_json::json;
 
     use super::*;
@@ -211,17 +210,21 @@ mod tests {
             &'a self,
             _: &'a View,
             member: &'a MemberView,
-        ) -> BoxFuture<'a, Option<VersionedView>> {
+        ) -> BoxFuture<'a, Option<RemoteDocument>> {
             self.asked.lock().unwrap().push(member.name.clone());
             Box::pin(async move {
                 let Some(members) = self.running.get(&member.name).cloned() else {
                     return std::future::pending().await;
                 };
                 let (node, view_id, contacts) = (member.name.clone(), String::new(), Vec::new());
-                Some(VersionedView::new(
-                    RemoteDocument { node, joined: true, view_id, members, contacts },
-                    &[],
-                ))
+                Some(RemoteDocument {
+                    node,
+                    joined: true,
+                    view_id,
+                    members,
+                    contacts,
+                    ..Default::default()
+                })
             })
         }
 

@@ -7,12 +7,14 @@ use std::collections::BTreeMap;
 
 use headcount::text::shell_word;
 use headcount::view::MemberView;
+use headcount::view::{MemberVersion, RemoteDocument};
 use headcount_state::VectorOrder;
 use serde::Serialize;
 
-use crate::api::versions::{MemberVersion, VersionedView};
+use crate::assessment::versions;
 use crate::assessment::{LinkFault, State};
 use crate::client::source::SourceArgs;
+use crate::commands::versions::describe;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::{age, plural};
@@ -66,8 +68,8 @@ enum Newer {
 
 impl Newer {
     /// Compares the version vectors over the members in `names`.
-    fn of(one: &VersionedView, other: &VersionedView, names: &[&str]) -> Option<Newer> {
-        match one.versions.compare(&other.versions, names)? {
+    fn of(one: &RemoteDocument, other: &RemoteDocument, names: &[&str]) -> Option<Newer> {
+        match versions::compare(&one.versions, &other.versions, names)? {
             VectorOrder::After => Some(Newer::One),
             VectorOrder::Before => Some(Newer::Other),
             VectorOrder::Concurrent => Some(Newer::Both),
@@ -92,25 +94,23 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { source, one, other, json } = args;
     let source = source.open().await?;
     let view = source.view().await?;
-    let (one, other) = tokio::try_join!(
-        source.versioned_view_of(&view, &one),
-        source.versioned_view_of(&view, &other)
-    )?;
+    let (one, other) =
+        tokio::try_join!(source.view_of(&view, &one), source.view_of(&view, &other))?;
     let found = differences(&one, &other);
     if json {
         output::json(&found)?;
     } else {
-        let link = LinkFault::between(&one.view, &other.view, &view);
+        let link = LinkFault::between(&one, &other, &view);
         output::line(&text(&one, &other, link.as_ref(), &source.flags(), &Terminal::now()))?;
     }
-    let well = found.is_empty() && one.view.joined && other.view.joined;
+    let well = found.is_empty() && one.joined && other.joined;
     if well { Ok(()) } else { Err(Failure::Reported) }
 }
 
 /// How the views of two members differ, and why.
 fn text(
-    one: &VersionedView,
-    other: &VersionedView,
+    one: &RemoteDocument,
+    other: &RemoteDocument,
     link: Option<&LinkFault>,
     flags: &str,
     terminal: &Terminal,
@@ -119,7 +119,6 @@ fn text(
     // No news crosses a partition, so neither side is merely behind.
     let is_partition = matches!(link, Some(LinkFault::Partition { .. }));
     let order = order(&found, one, other).filter(|_| !is_partition);
-    let (one, other) = (&one.view, &other.view);
     let (here, there) = (&one.node, &other.node);
 
     let mut lines = Vec::new();
@@ -140,7 +139,9 @@ fn text(
         lines.push(terminal.wrap(&format!("  {}{why}", difference.describe(here, there)), 4));
         for (node, version) in [(here, difference.one_version), (there, difference.other_version)] {
             lines.extend(
-                version.map(|version| terminal.wrap(&format!("    at {node}: {version}"), 6)),
+                version.map(|version| {
+                    terminal.wrap(&format!("    at {node}: {}", describe(version)), 6)
+                }),
             );
         }
     }
@@ -151,22 +152,22 @@ fn text(
 }
 
 /// How the version vectors relate. `None` without a difference.
-fn order(found: &[Difference<'_>], one: &VersionedView, other: &VersionedView) -> Option<String> {
+fn order(found: &[Difference<'_>], one: &RemoteDocument, other: &RemoteDocument) -> Option<String> {
     if found.is_empty() {
         return None;
     }
     let names: Vec<&str> = found.iter().map(|it| it.name).collect();
     let is_explained = found.iter().all(|it| it.newer.is_some());
     Some(match Newer::of(one, other, &names).filter(|_| is_explained) {
-        Some(newer) => newer.describe(&one.view.node, &other.view.node),
+        Some(newer) => newer.describe(&one.node, &other.node),
         None => "the order is unknown".to_owned(),
     })
 }
 
 /// The members that two views show differently. Members that neither believes alive do not count:
 /// their records expire at different times.
-fn differences<'a>(here: &'a VersionedView, there: &'a VersionedView) -> Vec<Difference<'a>> {
-    let (one, other) = (&here.view.members, &there.view.members);
+fn differences<'a>(here: &'a RemoteDocument, there: &'a RemoteDocument) -> Vec<Difference<'a>> {
+    let (one, other) = (&here.members, &there.members);
     let mut members: BTreeMap<&str, (Option<&MemberView>, Option<&MemberView>)> = BTreeMap::new();
     one.iter().for_each(|member| members.entry(&member.name).or_default().0 = Some(member));
     other.iter().for_each(|member| members.entry(&member.name).or_default().1 = Some(member));
@@ -175,7 +176,7 @@ fn differences<'a>(here: &'a VersionedView, there: &'a VersionedView) -> Vec<Dif
         known.any(|member| State::of(member).is_live()) && !same(*one, *other)
     });
     let difference = |(name, (one, other)): (&'a str, _)| {
-        let (one_version, other_version) = (here.versions.0.get(name), there.versions.0.get(name));
+        let (one_version, other_version) = (here.versions.get(name), there.versions.get(name));
         Difference {
             name,
             one,
@@ -271,22 +272,21 @@ fn why(
 
 #[cfg(test)]
 mod tests {
-    use headcount::view::RemoteDocument;
     use serde_json::json;
 
     use super::*;
     use crate::show::summary::tests::{accused, member};
 
-    fn remote(node: &str, members: Vec<MemberView>) -> VersionedView {
+    fn remote(node: &str, members: Vec<MemberView>) -> RemoteDocument {
         let view_id = "00000000000000ff".to_owned();
-        let view = RemoteDocument {
+        RemoteDocument {
+            versions: Default::default(),
             node: node.to_owned(),
             joined: true,
             view_id,
             members,
             contacts: Vec::new(),
-        };
-        VersionedView { view, versions: Default::default() }
+        }
     }
 
     fn shown(one: Vec<MemberView>, other: Vec<MemberView>) -> String {
@@ -338,10 +338,10 @@ mod tests {
     }
 
     /// Each record is a name, a status, an incarnation and a counter of attribute changes.
-    fn versioned(node: &str, records: &[(&str, &str, u32, u32)]) -> VersionedView {
+    fn versioned(node: &str, records: &[(&str, &str, u32, u32)]) -> RemoteDocument {
         let mut all = remote(node, Vec::new());
         for &(name, status, incarnation, counter) in records {
-            all.view.members.push(MemberView {
+            all.members.push(MemberView {
                 incarnation,
                 zone: counter.to_string(),
                 ..member(name, status)
@@ -350,7 +350,7 @@ mod tests {
                 "generation": 7, "instance": "1", "incarnation": incarnation, "status": status,
                 "attributes": {"generation": 7, "instance": "1", "counter": counter, "digest": 0},
             });
-            all.versions.0.insert(name.to_owned(), serde_json::from_value(version).unwrap());
+            all.versions.insert(name.to_owned(), serde_json::from_value(version).unwrap());
         }
         all
     }

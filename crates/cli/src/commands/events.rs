@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use headcount::inspector::FailureDocument;
+use headcount::inspector::FailureView;
 use headcount::view::{AccusationView, MemberReport, MemberView, View};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -118,7 +118,7 @@ impl<'a> Past<'a> {
     /// The events of all members and leaders, oldest first.
     fn all(
         report: &'a Report,
-        failures: &[FailureDocument],
+        failures: &[FailureView],
         leaders: &'a [LeaderView],
         view: &'a View,
     ) -> Vec<Past<'a>> {
@@ -192,8 +192,7 @@ impl<'a> Past<'a> {
 
 async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
     let view = source.view_for_text().await?;
-    let (report, failures, leaders): (Report, Vec<FailureDocument>, Vec<LeaderView>) = match source
-    {
+    let (report, failures, leaders): (Report, Vec<FailureView>, Vec<LeaderView>) = match source {
         Source::Agent(agent) => (
             match as_json {
                 true => agent.get(REPORT_PATH).await?,

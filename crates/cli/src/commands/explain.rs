@@ -1,12 +1,12 @@
 //! `headcount explain`: why a member has its status, as a time line.
 
 use headcount::ProblemKind;
-use headcount::inspector::VitalsView;
+use headcount::inspector::BanView;
+use headcount::view::VitalsView;
 use headcount::view::{ClaimView, MemberView, View};
 use headcount::{Part, Reader, Remedy};
 
-use crate::api::change::BanView;
-use crate::api::vitals::ViewWithVitals;
+use crate::assessment::vitals;
 use crate::assessment::{State, is_sure, successor};
 use crate::client::source::{Source, SourceArgs};
 use crate::commands::explain_checks::{Checks, Explained};
@@ -38,12 +38,12 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let Args { source, name, json } = args;
     let source = source.open().await?;
-    let ViewWithVitals { mut view, vitals, .. } = source.view_with_vitals().await?;
+    let mut view = source.view().await?;
     if !json {
         source.suggest_in(&mut view);
     }
 
-    let vitals = vitals.of(&name, &view);
+    let vitals = vitals(&name, &view);
     let member = view.members.iter().find(|member| member.name == name);
     // A problem may be about a seed, which is no member.
     let problem = view.problems.iter().find(|problem| problem.about.as_ref() == Some(&name));

@@ -3,9 +3,9 @@
 //! With `--json`, the checks are in `checks`, or `checks_error` says why there are none. Neither
 //! form shows credentials, headers, a query or a reply's body.
 
-use headcount::inspector::VitalsView;
 use headcount::text::escape_controls;
 use headcount::view::MemberView;
+use headcount::view::VitalsView;
 use hyper::Method;
 use hyper::body::Bytes;
 use serde::Serialize;

@@ -50,27 +50,26 @@ pub(crate) struct Args {
 /// The source does not answer, has been alone since its start, or the cluster is not healthy.
 pub(crate) async fn health(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let (mut view, health, doubt) = source.view_and_health().await?;
-    let looks_healthy =
-        is_sure(&view) && health.cluster.joined && health.cluster.level == "HEALTHY";
-    let has_met_none = is_alone_since_start(&view, doubt.as_ref());
+    let (mut view, health) = source.view_and_health().await?;
+    let looks_healthy = is_sure(&view) && health.joined && health.level == "HEALTHY";
+    let has_met_none = is_alone_since_start(&view);
 
     if args.json {
         output::json(&health)?;
     } else {
         let terminal = Terminal::now();
         source.suggest_in(&mut view);
-        let doubt = summary::doubt(doubt.as_ref(), &view, &terminal);
+        let doubt = summary::doubt(&view, &terminal);
         let lines = if looks_healthy && has_met_none {
             // The level counts only this node, and would contradict the exit code.
             [doubt, Some(problems(&view, &terminal))]
         } else {
-            [Some(text(&health.cluster, health.period_s, &view, &source.flags(), &terminal)), doubt]
+            [Some(text(&health, &view, &source.flags(), &terminal)), doubt]
         };
         lines.iter().flatten().try_for_each(|line| output::line(line))?;
 
         // A warning that has lasted is among the problems.
-        let problems = &health.cluster.problems;
+        let problems = &health.problems;
         let lasting = Vec::from_iter(problems.iter().map(warning_text));
         for (place, sent) in health.warnings.iter().enumerate() {
             if !lasting.contains(sent) {
@@ -90,10 +89,7 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
 /// The source does not answer, or there are problems.
 pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let (mut view, notes) = match args.json {
-        true => (source.view().await?, Vec::new()),
-        false => source.view_and_notes().await?,
-    };
+    let mut view = if args.json { source.view().await? } else { source.view_for_text().await? };
     let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await?;
     let releases = Releases::of(&answers);
     view.problems.extend(releases.problem());
@@ -104,7 +100,7 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
         let terminal = Terminal::now();
         output::line(&problems(&view, &terminal))?;
         let differences = [releases.mixture(), voter_lists::difference(&answers)];
-        for note in notes.into_iter().chain(differences.into_iter().flatten()) {
+        for note in source.notes(&view).await.into_iter().chain(differences.into_iter().flatten()) {
             output::line(&terminal.wrap(&format!("note: {note}"), 2))?;
         }
     }
@@ -147,13 +143,7 @@ fn pending_level(health: &HealthView) -> Option<HealthLevel> {
     (rank(&counted.to_string())? > rank(&health.level)?).then_some(counted)
 }
 
-pub(crate) fn text(
-    health: &HealthView,
-    period_s: Option<f64>,
-    view: &View,
-    flags: &str,
-    terminal: &Terminal,
-) -> String {
+pub(crate) fn text(health: &HealthView, view: &View, flags: &str, terminal: &Terminal) -> String {
     if let Some(distrust) = distrust(view, terminal) {
         return distrust;
     }
@@ -231,7 +221,7 @@ pub(crate) fn text(
     if !all_agree {
         lines.push(terminal.reflow(&format!("next: headcount view --census{flags}"), 2));
     }
-    lines.extend(period_s.map(|seconds| format!("current period: {:.0} ms", seconds * 1e3)));
+    lines.extend(health.period_s.map(|seconds| format!("current period: {:.0} ms", seconds * 1e3)));
     lines.extend(links(&health.contacts).map(|links| terminal.wrap(&links, 2)));
     lines.join("\n")
 }
@@ -321,12 +311,13 @@ mod tests {
             degrading: Vec::new(),
             problems: problems.clone(),
             contacts: vec![contact("n2", 0.0)],
+            ..HealthView::default()
         };
         (health, View { problems, ..view(members) })
     }
 
     fn shown(health: &HealthView, view: &View) -> String {
-        text(health, None, view, "", &Terminal::PLAIN)
+        text(health, view, "", &Terminal::PLAIN)
     }
 
     #[test]

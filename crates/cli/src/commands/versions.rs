@@ -6,15 +6,19 @@
 
 use std::collections::BTreeSet;
 
+use headcount::view::MemberVersion;
 use headcount_state::VectorOrder;
 use serde::Serialize;
 
-use crate::api::versions::{MemberVersion, Versions};
 use crate::assessment::natural;
+use crate::assessment::versions::{self, Versions};
 use crate::show::format::plural;
 use crate::show::names::ranges;
 use crate::show::table::fit;
 use crate::show::terminal::Terminal;
+
+/// The titles of [`cells`].
+const TITLES: [&str; 4] = ["generation", "incarnation", "status", "attributes"];
 
 /// The text lists at most this many vectors, and as many members.
 const LISTED_MAX: usize = 20;
@@ -24,12 +28,12 @@ const NAMES_WIDTH: usize = 24;
 
 /// One version vector, with a row for each member.
 pub(crate) fn table(versions: &Versions, terminal: &Terminal) -> String {
-    let mut entries = Vec::from_iter(&versions.0);
+    let mut entries = Vec::from_iter(versions);
     entries.sort_by(|(one, _), (other, _)| natural(one).cmp(&natural(other)));
     let rows = entries
         .into_iter()
-        .map(|(name, version)| [name.clone()].into_iter().chain(version.cells()).collect());
-    fit(["member"].into_iter().chain(MemberVersion::TITLES), rows, terminal)
+        .map(|(name, version)| [name.clone()].into_iter().chain(cells(version)).collect());
+    fit(["member"].into_iter().chain(TITLES), rows, terminal)
 }
 
 /// The version vectors of many nodes. All are compared with that of the first node.
@@ -77,15 +81,15 @@ impl VectorCensus {
         let differing = self.differing();
         let mut groups: Vec<Group<'_>> = Vec::new();
         for (all, nodes) in &self.vectors {
-            let entry = |name: &&str| Some(((*name).to_owned(), all.0.get(*name)?.clone()));
-            let versions = Versions(differing.iter().filter_map(entry).collect());
+            let entry = |name: &&str| Some(((*name).to_owned(), all.get(*name)?.clone()));
+            let versions = Versions::from_iter(differing.iter().filter_map(entry));
             let nodes = nodes.iter().map(String::as_str);
             if let Some(group) = groups.iter_mut().find(|group| group.versions == versions) {
                 group.nodes.extend(nodes);
                 continue;
             }
             let reference = groups.first().map_or(&versions, |first| &first.versions);
-            let order = match versions.compare(reference, &differing) {
+            let order = match versions::compare(&versions, reference, &differing) {
                 Some(VectorOrder::Equal) => "equal",
                 Some(VectorOrder::Before) => "behind",
                 Some(VectorOrder::After) => "ahead",
@@ -106,11 +110,13 @@ impl VectorCensus {
     /// A member that is live in no view does not count, because its tombstones expire at different
     /// times.
     fn differing(&self) -> Vec<&str> {
-        let entries = self.vectors.iter().flat_map(|(versions, _)| &versions.0);
-        let live: BTreeSet<&str> =
-            entries.filter(|(_, version)| version.is_live()).map(|(name, _)| &**name).collect();
+        let entries = self.vectors.iter().flat_map(|(versions, _)| versions);
+        let live: BTreeSet<&str> = entries
+            .filter(|(_, version)| versions::is_live(version))
+            .map(|(name, _)| &**name)
+            .collect();
         let differs = |name: &&str| {
-            let mut versions = self.vectors.iter().map(|(versions, _)| versions.0.get(*name));
+            let mut versions = self.vectors.iter().map(|(versions, _)| versions.get(*name));
             versions.next().is_some_and(|first| versions.any(|other| other != first))
         };
         let mut differing: Vec<&str> = live.into_iter().filter(differs).collect();
@@ -132,7 +138,7 @@ impl Comparison<'_> {
                 terminal,
             ));
             let rows = self.differing.iter().take(LISTED_MAX).flat_map(|member| self.rows(member));
-            let titles = ["member", "seen by"].into_iter().chain(MemberVersion::TITLES);
+            let titles = ["member", "seen by"].into_iter().chain(TITLES);
             lines.extend([String::new(), fit(titles, rows, terminal)]);
         }
         for (count, noun) in
@@ -167,7 +173,7 @@ impl Comparison<'_> {
     fn rows(&self, member: &str) -> Vec<Vec<String>> {
         let mut holders: Vec<(Option<&MemberVersion>, BTreeSet<&str>)> = Vec::new();
         for group in &self.groups {
-            let version = group.versions.0.get(member);
+            let version = group.versions.get(member);
             match holders.iter_mut().find(|(known, _)| *known == version) {
                 Some((_, nodes)) => nodes.extend(&group.nodes),
                 None => holders.push((version, group.nodes.clone())),
@@ -175,11 +181,27 @@ impl Comparison<'_> {
         }
         let unknown = || ["-", "-", "unknown", "-"].map(str::to_owned);
         let rows = holders.into_iter().map(|(version, nodes)| {
-            let cells = version.map_or_else(unknown, MemberVersion::cells);
+            let cells = version.map_or_else(unknown, cells);
             [member.to_owned(), ranges(nodes, NAMES_WIDTH)].into_iter().chain(cells).collect()
         });
         rows.collect()
     }
+}
+
+fn cells(version: &MemberVersion) -> [String; 4] {
+    let MemberVersion { generation, incarnation, status, attributes, .. } = version;
+    [
+        generation.to_string(),
+        incarnation.to_string(),
+        status.clone(),
+        attributes.counter.to_string(),
+    ]
+}
+
+/// A version in words.
+pub(super) fn describe(version: &MemberVersion) -> String {
+    let [generation, incarnation, status, attributes] = cells(version);
+    format!("generation {generation}, incarnation {incarnation}, {status}, attributes {attributes}")
 }
 
 #[cfg(test)]
@@ -197,7 +219,7 @@ mod tests {
             });
             (name.to_owned(), serde_json::from_value(version).unwrap())
         });
-        Versions(entries.collect())
+        entries.collect()
     }
 
     #[test]

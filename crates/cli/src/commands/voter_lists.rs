@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use headcount::inspector::VotersView;
 use headcount::text::escape_controls;
+use headcount::view::VotersView;
 
 use crate::commands::releases::Answers;
 use crate::show::names::ranges;

@@ -4,15 +4,13 @@
 use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use headcount::ProblemKind;
-use headcount::inspector::DoubtView;
 use headcount::view::View;
 use humantime::format_duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::restarts::CaughtUp;
-use crate::api::vitals::ViewWithVitals;
-use crate::assessment::{State, is_peer, partition, sign_of_being_alone};
+use crate::assessment::partition;
+use crate::assessment::{State, is_peer, sign_of_being_alone};
 use crate::client::source::{Source, SourceArgs};
 use crate::client::survey::Survey;
 use crate::failure::Failure;
@@ -125,21 +123,20 @@ struct Reached {
 /// [`Failure::Unmet`] and [`Failure::NoAnswer`] say what is missing.
 async fn attempt(args: &Args, source: &Source, deadline: Instant) -> Result<Reached, Failure> {
     let silent = |_| Failure::Unmet("the agent or node has not answered".to_owned());
-    let ViewWithVitals { mut view, doubt, .. } =
-        timeout_at(deadline, source.view_with_vitals()).await.map_err(silent)??;
+    let mut view = timeout_at(deadline, source.view()).await.map_err(silent)??;
     source.suggest_in(&mut view);
 
     // A restarted node whose peers all refuse connections has no doubt, but knows no cluster either.
-    let is_alone = doubt.as_ref().is_some_and(|doubt| doubt.reason == "alone")
-        || (view.problems.iter().any(|problem| ProblemKind::OldPeersSilent.matches(problem))
+    let is_alone = view.doubt.as_ref().is_some_and(|doubt| doubt.reason == "alone")
+        || (view.condition().old_peers_silent
             && !view.members.iter().any(|it| State::of(it).is_live() && is_peer(it, &view)));
     let text = check(args, source, &view, is_alone, deadline).await?;
-    Ok(Reached { text, warning: alone_warning(&view, doubt.as_ref()) })
+    Ok(Reached { text, warning: alone_warning(&view) })
 }
 
 /// This is no failure of a plain wait, because scripts start hosts one after the other, and wait for each.
-fn alone_warning(view: &View, doubt: Option<&DoubtView>) -> Option<String> {
-    let finding = sign_of_being_alone(view, doubt)?;
+fn alone_warning(view: &View) -> Option<String> {
+    let finding = sign_of_being_alone(view)?;
     Some(format!(
         "warning: {} is alone: {finding}; pass --members to wait for the peers",
         view.node

@@ -2,11 +2,12 @@
 
 use headcount::Node;
 use headcount::text::escape_controls;
+use headcount::view::RemoteDocument;
 use headcount::view::{HealthView, View};
 
 use crate::agent::handlers::error::Refusal;
-use crate::api::versions::Versions;
-use crate::api::vitals::ViewWithVitals;
+use crate::assessment::versions::Versions;
+use crate::assessment::vitals;
 use crate::commands::versions::{self, VectorCensus};
 use crate::commands::{explain, health, members};
 use crate::local::action::{NAMES_WIDTH, find, find_range, invalid, wrong_state};
@@ -35,7 +36,7 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
             views.text(&terminal) + &String::from_iter(links)
         }
         Command::Doctor { observer } => {
-            health::problems(&view_of(&*cluster.lock().await, observer.as_deref())?.view, &terminal)
+            health::problems(&view_of(&*cluster.lock().await, observer.as_deref())?, &terminal)
         }
         Command::Versions { observer } => {
             version_vectors(&*cluster.lock().await, observer.as_deref(), &terminal).await?
@@ -64,27 +65,21 @@ pub(crate) async fn execute(command: Command, cluster: &SharedCluster) -> Result
             let cluster = cluster.lock().await;
             let node = observer_of(&cluster, observer.as_deref())?;
             let view = View::of(node);
-            health::text(
-                &HealthView::of(node),
-                Some(node.condition().period.as_secs_f64()),
-                &view,
-                "",
-                &terminal,
-            )
+            health::text(&HealthView::of(node), &view, "", &terminal)
         }
         Command::Members { observer } => {
             members::overview(&view_of(&*cluster.lock().await, observer.as_deref())?, &terminal)
         }
         Command::Explain { member, observer } => {
             let cluster = cluster.lock().await;
-            let ViewWithVitals { view, vitals, .. } = view_of(&cluster, observer.as_deref())?;
+            let view = view_of(&cluster, observer.as_deref())?;
             // A member that joined from outside has no slot.
             let name = find(&cluster, &member).map_or(&member, |host| &cluster.slots()[host].name);
             let member = view.members.iter().find(|it| it.name == *name).ok_or_else(|| {
                 let message = format!("{} knows no member {}", view.node, escape_controls(name));
                 invalid(message, "type members for a list")
             })?;
-            explain::without_checks(member, vitals.of(name, &view), &view, &terminal)
+            explain::without_checks(member, vitals(name, &view), &view, &terminal)
         }
     })
 }
@@ -106,8 +101,8 @@ fn names(nodes: &[&Node]) -> String {
     ranges(nodes.iter().map(|node| node.name()), NAMES_WIDTH)
 }
 
-fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<ViewWithVitals, Refusal> {
-    observer_of(cluster, observer).map(ViewWithVitals::of)
+fn view_of(cluster: &Cluster, observer: Option<&str>) -> Result<View, Refusal> {
+    observer_of(cluster, observer).map(View::of)
 }
 
 /// The named node, or the first node that runs.
@@ -143,7 +138,7 @@ async fn version_vectors(
 }
 
 async fn versions_at(node: &Node) -> Result<Versions, Refusal> {
-    Ok(Versions::of(&node.view_of(node.name()).await?.members))
+    Ok(RemoteDocument::new(&node.view_of(node.name()).await?, node).versions)
 }
 
 fn node_table(cluster: &Cluster) -> String {

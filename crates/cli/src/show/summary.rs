@@ -1,8 +1,8 @@
 //! What every screen about a cluster says: its members by state, whether the peers agree, whether
 //! this node is part of it, and what to do next.
 
-use headcount::inspector::DoubtView;
 use headcount::text::escape_controls;
+use headcount::view::DoubtView;
 use headcount::view::View;
 use headcount::{Problem, ProblemKind, Reader};
 
@@ -117,8 +117,8 @@ pub(crate) fn distrust(view: &View, terminal: &Terminal) -> Option<String> {
 
 /// The node's own doubt in a line. `None` without a doubt, or if the heading is `NOT JOINED`, which
 /// says the same.
-pub(crate) fn doubt(doubt: Option<&DoubtView>, view: &View, terminal: &Terminal) -> Option<String> {
-    doubt.filter(|_| view.joined).map(|doubt| doubt_line(doubt, view, terminal))
+pub(crate) fn doubt(view: &View, terminal: &Terminal) -> Option<String> {
+    view.doubt.as_ref().filter(|_| view.joined).map(|doubt| doubt_line(doubt, view, terminal))
 }
 
 /// Names a doubt, and what it means for the node's keys.
@@ -207,10 +207,8 @@ pub(crate) mod tests {
             live: live.count(),
             failed_lately: 0,
             differing_at_most: Some(0.0),
-            census: None,
             members,
-            contacts: Vec::new(),
-            problems: Vec::new(),
+            ..View::default()
         }
     }
 

@@ -11,8 +11,7 @@ use headcount::view::{MemberView, View};
 use super::recent::find;
 use super::selection::Selection;
 use crate::api::SESSION_TAG;
-use crate::api::absent::{Absence, AbsentPeers};
-use crate::assessment::State;
+use crate::assessment::{Absence, AbsentPeers, State, absent_for};
 
 #[derive(Default)]
 pub(super) struct EndedPeers(BTreeSet<String>);
@@ -24,8 +23,10 @@ impl EndedPeers {
             true => &[Absence::Removed, Absence::Dead],
             false => &[Absence::Removed],
         };
-        // The members and the absent peers are not read at the same instant.
-        EndedPeers(absent.names(reasons).filter(|name| !is_live(view, name)).cloned().collect())
+        // An agent of 0.1.12 does not read the members and the absent peers at the same instant.
+        EndedPeers(
+            absent_for(reasons, absent).filter(|name| !is_live(view, name)).cloned().collect(),
+        )
     }
 
     pub(super) fn names(&self) -> &BTreeSet<String> {

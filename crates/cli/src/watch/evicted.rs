@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use headcount::inspector::BanView;
 use headcount::view::View;
 
 use super::recent::find;
-use crate::api::change::BanView;
 use crate::assessment::State;
 use crate::client::Agent;
 

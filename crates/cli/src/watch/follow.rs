@@ -15,10 +15,9 @@ use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
-use crate::api::absent::Absence;
 use crate::api::change::ParametersView;
-use crate::api::vitals::ViewWithVitals;
 use crate::assessment::is_alone_by_network_fault;
+use crate::assessment::{Absence, absent_for};
 use crate::client::Agent;
 use crate::client::stream::Stream;
 use crate::failure::Failure;
@@ -191,18 +190,18 @@ async fn read_view(
     needed: &BTreeSet<String>,
 ) -> Result<Reading, Failure> {
     let selects_down = selector.filter.has_status() && selector.filter.admits_down();
-    let ViewWithVitals { view, doubt, absent_peers, .. } = match selects_down {
+    let view: View = match selects_down {
         true => agent.get("/v1/view").await?,
         false => views.read(agent, needed).await?,
     };
-    let is_alone = is_alone_by_network_fault(&view, doubt.as_ref())
-        && !selects_down
-        && !selector.unreachable_as_failed;
+    let is_alone =
+        is_alone_by_network_fault(&view) && !selects_down && !selector.unreachable_as_failed;
 
-    let ended = EndedPeers::new(&absent_peers, &view, selects_down);
-    let mut gone_peers: BTreeSet<_> = doubt.into_iter().flat_map(|it| it.gone_peers).collect();
+    let ended = EndedPeers::new(&view.absent_peers, &view, selects_down);
+    let mut gone_peers: BTreeSet<_> =
+        view.doubt.iter().flat_map(|it| it.gone_peers.clone()).collect();
     if !selector.fails_open {
-        gone_peers.extend(absent_peers.names(&[Absence::Refused]).cloned());
+        gone_peers.extend(absent_for(&[Absence::Refused], &view.absent_peers).cloned());
         return Ok(Reading { view, is_alone, gone_peers, ended, agent_info: None });
     }
 

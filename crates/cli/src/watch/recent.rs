@@ -6,7 +6,6 @@ use std::time::Duration;
 use headcount::view::{MemberView, View};
 
 use super::fail_open::HOLD_MAX;
-use crate::api::vitals::ViewWithVitals;
 use crate::assessment::State;
 use crate::client::Agent;
 use crate::failure::Failure;
@@ -37,12 +36,12 @@ impl RecentViews {
         &mut self,
         agent: &Agent,
         needed: &BTreeSet<String>,
-    ) -> Result<ViewWithVitals, Failure> {
-        let mut found: ViewWithVitals = agent.get(&format!("/v1/view?{}", self.query())).await?;
-        if !self.is_enough(&found.view, needed) {
+    ) -> Result<View, Failure> {
+        let mut found: View = agent.get(&format!("/v1/view?{}", self.query())).await?;
+        if !self.is_enough(&found, needed) {
             found = agent.get("/v1/view").await?;
         }
-        self.follow(&found.view, needed);
+        self.follow(&found, needed);
         Ok(found)
     }
 

@@ -30,19 +30,26 @@ const VERDICT_GAP_MAX: u32 = 4;
 /// A message names at most this many zones.
 const ZONES_MAX: usize = 3;
 
-/// A likely partition, as the node at `address` sees it. `lost_together` of the missing members
-/// fell silent together.
+/// Whether a partition is likely. `lost_together` of the missing members fell silent together.
+pub(crate) fn is_cut_off(health: &ClusterHealth, lost_together: usize) -> bool {
+    lost_together.min(health.missing) >= 2 || health.cause == Some(MissingCause::CutOff)
+}
+
+/// A likely partition, as the node at `address` sees it.
 pub(super) fn of_partition(
     health: &ClusterHealth,
     lost_together: usize,
     listing: &Listing,
     address: SocketAddr,
 ) -> Option<Problem> {
+    if !is_cut_off(health, lost_together) {
+        return None;
+    }
     // That number follows the returns only once per period.
     let lost_together = lost_together.min(health.missing);
     if lost_together < 2 {
         let finding = "members do not answer this node, and no other member confirms their failure";
-        return (health.cause == Some(MissingCause::CutOff)).then(|| cut_off(finding, address));
+        return Some(cut_off(finding, address));
     }
     let zones = match lost_zones(listing).as_slice() {
         [] => String::new(),

@@ -1,6 +1,5 @@
 //! What operators change for the whole cluster: parameters, bans and missing members.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::Name;
@@ -209,11 +208,13 @@ impl Node {
 
     /// The names that are neither listed, nor peers from the state file, nor in the history.
     fn unknown_among(&self, names: &[String]) -> Vec<String> {
-        let missing = Arc::clone(&self.inner.shared.read().missing);
-        let is_listed = |name: &&String| self.member(name).is_some() || missing.get(name).is_some();
+        let reading = self.inner.shared.read();
+        let listing = reading.listing();
+        let is_listed = |name: &&String| listing.get(name).is_some();
         let mut unknown = Vec::from_iter(names.iter().filter(|name| !is_listed(name)).cloned());
         if !unknown.is_empty() {
-            let (absent, remembered) = (self.absent_peers(), self.remembered_peers());
+            let absent = reading.presence.absent_peers(&reading.members);
+            let remembered = reading.presence.remembered_peers(&reading.members);
             let history = self.reliability().members;
             unknown.retain(|name| {
                 !absent.contains_key(name)

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use headcount_analytics::{History, HistoryReport};
-use headcount_state::{Name, OwnAttributes, Serving, Time};
+use headcount_state::{Evidence, Name, OwnAttributes, Serving, Time};
 use headcount_swim::{Ban, Census, ClusterHealth, Member, Members};
 use headcount_wire::{Request, ViewMessage};
 use tokio::runtime::Handle;
@@ -213,7 +213,7 @@ impl Node {
     /// records have expired.
     #[doc(hidden)]
     pub fn proven_dead_within(&self, failed_within: Duration) -> Vec<String> {
-        let listing = self.listing().only(|since| self.elapsed(since) <= failed_within);
+        let listing = self.inner.shared.read().recent_listing(failed_within);
         let proven = listing.iter().filter(|member| member.is_proven_dead());
         proven.map(|member| member.name().to_string()).collect()
     }
@@ -244,8 +244,7 @@ impl Node {
 
     /// The evidence of the latest failures in [`Node::history`], each with the time of its event
     /// and its member.
-    #[doc(hidden)]
-    pub fn failure_evidence(&self) -> Vec<(u64, headcount_state::Name, headcount_state::Evidence)> {
+    pub(crate) fn failure_evidence(&self) -> Vec<(u64, Name, Evidence)> {
         self.inner.history.failures()
     }
 
@@ -289,17 +288,22 @@ impl Node {
     /// Empty if there are no problems. `headcount doctor` shows the same problems.
     pub fn problems(&self) -> Vec<Problem> {
         let reading = self.inner.shared.read();
-        self.problems_of(&reading, &reading.listing())
+        self.problems_of(&reading, reading.condition(), &reading.listing())
     }
 
-    pub(crate) fn problems_of(&self, reading: &Reading<'_>, listing: &Listing) -> Vec<Problem> {
+    pub(crate) fn problems_of(
+        &self,
+        reading: &Reading<'_>,
+        condition: Condition,
+        listing: &Listing,
+    ) -> Vec<Problem> {
         let Inner { name, shared, .. } = &*self.inner;
         let ban = reading.bans.iter().find(|ban| ban.name == *name);
         let report = &reading.report;
         let diagnosis = Diagnosis {
             name,
             tcp_only: self.inner.tcp_only,
-            condition: reading.condition(),
+            condition,
             members: &listing.recorded,
             seeds: &reading.seed_problems,
             reported: &shared.problems.list(),
@@ -504,38 +508,9 @@ impl Node {
         (report.parameters, report.set_at_ms)
     }
 
-    /// What is no problem now, but will make a later operation fail.
-    #[doc(hidden)]
-    pub fn notes(&self) -> Vec<Problem> {
-        self.inner.shared.problems.notes()
-    }
-
     /// The voters or the expected size with which this node has started.
-    #[doc(hidden)]
-    pub fn configured_voters(&self) -> VotersView {
+    pub(crate) fn configured_voters(&self) -> VotersView {
         self.inner.voters.clone()
-    }
-
-    /// The names from the state file that are not live, and whose addresses this node uses as
-    /// seeds.
-    #[doc(hidden)]
-    pub fn remembered_peers(&self) -> Vec<String> {
-        let mut names = self.inner.shared.read().presence.seed_names();
-        names.retain(|name| self.member(name).is_none_or(|member| !member.is_live()));
-        names
-    }
-
-    /// What this node knows about the peers of its state file, or of its latest silence, that are
-    /// not live:
-    ///
-    /// - `silent`: expected, and was live in this process.
-    /// - `saved`: expected, and known only from the state file.
-    /// - `refused`: not expected, but not proven dead in this process.
-    /// - `dead`: proven dead.
-    /// - `removed`: has left, or is evicted or forgotten.
-    #[doc(hidden)]
-    pub fn absent_peers(&self) -> BTreeMap<String, &'static str> {
-        self.inner.shared.read().presence.absent_peers(&self.members())
     }
 
     /// The bans that this node knows of. See [`Node::evict`].

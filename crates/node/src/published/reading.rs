@@ -4,12 +4,14 @@
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use arc_swap::Guard;
 use headcount_state::Time;
 
 use super::Shared;
 use super::state::Published;
+use crate::base::listing::Listing;
 use crate::base::stats::Condition;
 use crate::presence::doubt::Doubt;
 use crate::presence::quorum::Quorum;
@@ -52,6 +54,12 @@ impl Reading<'_> {
     /// Reads no clock.
     pub(crate) fn is_joining(&self) -> bool {
         self.is_running && self.presence.doubt() == Some(Doubt::Joining)
+    }
+
+    /// The listing without the members that failed longer ago, and have no record any more.
+    pub(crate) fn recent_listing(&self, failed_within: Duration) -> Listing {
+        let now = self.now();
+        self.listing().only(|since| now.since(since) <= failed_within)
     }
 
     pub(crate) fn quorum(&self) -> Quorum {

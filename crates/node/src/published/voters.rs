@@ -3,9 +3,9 @@
 use headcount_swim::Electorate;
 use serde::{Deserialize, Serialize};
 
-/// How a node counts its quorum. It is equal at two members if their settings agree, and is the
-/// default if a member has neither voters nor an expected size.
+/// How a node counts its quorum. It is equal at two members if their settings agree.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct VotersView {
     /// The named voters, sorted.

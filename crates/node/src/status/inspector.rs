@@ -3,15 +3,14 @@
 //!
 //! This module serves the `headcount` program and the Python package. It is no stable interface.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_seal::stream::Preamble;
 use headcount_seal::{KeyList, Keyring, Sealer};
-use headcount_state::{KeyIds, MemberId, Name, Time, is_control};
-use headcount_swim::{Ban, Member};
+use headcount_state::{KeyIds, MemberId, Time, is_control};
+use headcount_swim::Member;
 use headcount_wire::{
     ClusterId, DecodeError, Frame, FrameMessage, Heartbeat, Process, Refusal, Request,
     RequestHeader, Target, ViewMessage, frame_length,
@@ -26,15 +25,13 @@ use crate::base::task::BoxedCall;
 use crate::handle::builder::Builder;
 use crate::handle::changes::Changed;
 use crate::published::remote_view::RemoteView;
-pub use crate::published::voters::VotersView;
 use crate::rpc::request::{Reply, read_reply};
-use crate::status::view::details::{BanDocument, Details};
-pub use crate::status::view::doubt::DoubtView;
-pub use crate::status::view::history::{FailureDocument, HistoryDocument};
+pub use crate::status::view::details::BanView;
+use crate::status::view::details::Details;
+pub use crate::status::view::history::{FailureView, HistoryDocument};
 use crate::status::view::orders::OrderResult;
 pub use crate::status::view::orders::{Done, Order};
-pub use crate::status::view::vitals::VitalsView;
-use crate::status::view::{HealthView, QuorumView, RemoteDocument, View};
+use crate::status::view::{HealthView, QuorumView, RemoteDocument, View, versions};
 use crate::transport::connection::{
     Connection, ConnectionError, KeyMismatch, StreamKeys, key_names,
 };
@@ -64,33 +61,28 @@ pub struct Inspector {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Inspection {
-    /// Its members and its problems.
+    /// Its status, without the absent peers, and without the texts that may hold secrets.
     pub view: View,
     /// The records of its member table, sorted by name.
     pub records: Vec<Member>,
     /// The health of its cluster.
     pub health: HealthView,
     /// The bans that it knows of.
-    pub bans: Vec<Ban>,
-    /// The release that the node runs, such as `0.2.0`.
-    pub release: Option<String>,
-    /// The load and uptime of members, by name.
-    pub vitals: BTreeMap<String, VitalsView>,
-    /// The current time between two probes, in seconds.
-    pub period_s: f64,
-    /// `None` if the node is not in doubt.
-    pub doubt: Option<DoubtView>,
+    pub bans: Vec<BanView>,
     /// The voters that it hears.
     pub quorum: QuorumView,
-    /// What will make a later operation fail, each with its remedy.
-    pub notes: Vec<String>,
-    /// The voters with which the node is configured.
-    pub voters: Option<VotersView>,
     /// `None` without [`Inspector::with_history`].
     pub history: Option<HistoryDocument>,
-    /// Why each absent peer of its state file, or of its latest silence, is absent.
-    pub absent_peers: BTreeMap<String, String>,
     order_result: Option<OrderResult>,
+}
+
+impl Inspection {
+    /// The view as an agent shows that of another member.
+    pub fn into_document(self) -> RemoteDocument {
+        let View { node, joined, view_id, members, contacts, .. } = self.view;
+        let versions = versions::vector(&self.records);
+        RemoteDocument { node, joined, view_id, members, contacts, versions }
+    }
 }
 
 /// Why a node cannot be inspected.
@@ -255,7 +247,7 @@ impl Inspector {
         let found =
             Inspector { order, ..self.clone() }.read_view(cluster, addresses, deadline).await?;
         // A release that does not know orders sends only its view.
-        let result = found.order_result.ok_or(InspectError::OldRelease(found.release))?;
+        let result = found.order_result.ok_or(InspectError::OldRelease(found.view.release))?;
         result.map_err(InspectError::OrderRefused)
     }
 
@@ -378,63 +370,20 @@ impl Inspector {
 
     fn decode(&self, reply: &[u8]) -> Result<Inspection, InspectError> {
         let ViewMessage { reply, details, .. } = ViewMessage::decode(reply).map_err(invalid)?;
-        let table = RemoteView::new(reply, details.as_deref(), NOW);
-        let mut members = RemoteDocument::at(&table, NOW).members;
-        let RemoteView { members: records, release, .. } = table;
+        let RemoteView { members: records, release, .. } =
+            RemoteView::new(reply, details.as_deref(), NOW);
 
         let details = details.ok_or(InspectError::OldRelease(None))?;
         let mut details: Value = serde_json::from_str(&details).map_err(invalid)?;
         replace_controls(&mut details);
-        let Details {
-            mut view,
-            health,
-            bans,
-            vitals,
-            period_s,
-            doubt,
-            quorum,
-            notes,
-            voters,
-            history,
-            absent_peers,
-            order_result,
-            ..
-        } = serde_json::from_value(details).map_err(|error| match release.as_deref() {
-            Some(release) if !is_too_old(release) => invalid(error),
-            _ => InspectError::OldRelease(release.clone()),
-        })?;
-
-        for mut observed in std::mem::take(&mut view.members) {
-            if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
-                // Only the record has checked the keys of the tags.
-                observed.tags = std::mem::take(&mut members[index].tags);
-                members[index] = observed;
-            }
-        }
-        view.members = members;
-        let problems = view.problems.clone();
-        let contacts = view.contacts.clone();
-
-        let ban = |BanDocument { name, until_ms, reason }| {
-            Ok(Ban { name: Name::new(&name).map_err(invalid)?, until_ms, reason })
-        };
-        let bans = bans.into_iter().map(ban).collect::<Result<_, InspectError>>()?;
-        Ok(Inspection {
-            view,
-            records,
-            health: HealthView { problems, contacts, ..health },
-            bans,
-            release,
-            vitals,
-            period_s,
-            doubt,
-            quorum,
-            notes,
-            voters,
-            history,
-            absent_peers,
-            order_result,
-        })
+        let mut details: Details =
+            serde_json::from_value(details).map_err(|error| match release.as_deref() {
+                Some(release) if !is_too_old(release) => invalid(error),
+                _ => InspectError::OldRelease(release.clone()),
+            })?;
+        details.complete(&records, NOW);
+        let Details { view, health, bans, quorum, history, order_result, .. } = details;
+        Ok(Inspection { view, records, health, bans, quorum, history, order_result })
     }
 }
 

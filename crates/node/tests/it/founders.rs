@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headcount::testing::Cluster;
+use headcount::view::View;
 use headcount::{Builder, Node};
 use tokio::time::{Instant, sleep};
 
@@ -146,7 +147,7 @@ async fn a_new_cluster_is_not_caught_up_until_its_silent_seed_answers_refuses_or
         let a = cluster.node("a").clone();
         let reason = a.catching_up().await.unwrap();
         assert!(reason.contains("(127.0.0.3:7946)"), "{reason}");
-        assert_eq!(Vec::from_iter(a.notes().into_iter().map(|note| note.text)), [reason]);
+        assert_eq!(Vec::from_iter(View::of(&a).notes.into_iter().map(|note| note.text)), [reason]);
         assert!(a.store().is_synchronized());
 
         match ending {
@@ -155,7 +156,7 @@ async fn a_new_cluster_is_not_caught_up_until_its_silent_seed_answers_refuses_or
             _ => a.set_seeds(["127.0.0.2:7946", "127.0.0.9:7946"]).await.unwrap(),
         }
         sleep(SECOND * 60).await;
-        assert_eq!((a.catching_up().await, a.notes()), (None, vec![]), "{ending}");
+        assert_eq!((a.catching_up().await, View::of(&a).notes), (None, vec![]), "{ending}");
     }
 }
 
@@ -165,7 +166,7 @@ async fn a_node_that_joins_a_running_cluster_does_not_wait_for_a_silent_seed() {
     cluster.kill("a").await;
     let a = cluster.add("a", |it| it.seeds(["127.0.0.2:7946", "127.0.0.3:7946"])).await;
     sleep(SECOND * 10).await;
-    assert_eq!((a.catching_up().await, a.notes()), (None, vec![]));
+    assert_eq!((a.catching_up().await, View::of(&a).notes), (None, vec![]));
 }
 
 #[tokio::test(start_paused = true)]

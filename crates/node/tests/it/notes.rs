@@ -6,6 +6,7 @@ use std::time::Duration;
 use headcount::Node;
 use headcount::keys::{Key, KeyList, Ticket};
 use headcount::testing::Cluster;
+use headcount::view::View;
 use tokio::time::{Instant, sleep};
 use tracing::Level;
 
@@ -40,7 +41,7 @@ async fn stop(cluster: &mut Cluster, name: &str) {
 async fn expect_notes(cluster: &Cluster, notes: usize, seconds: u32) {
     for second in 0..seconds {
         for node in cluster.nodes() {
-            assert_eq!(node.notes().len(), notes, "{} in second {second}", node.name());
+            assert_eq!(View::of(node).notes.len(), notes, "{} in second {second}", node.name());
         }
         sleep(Duration::from_secs(1)).await;
     }
@@ -84,7 +85,7 @@ async fn the_last_seed_has_the_note_only_without_a_peer() {
         stop(&mut cluster, name).await;
     }
     sleep(Duration::from_secs(5)).await;
-    let notes = cluster.node("s1").notes();
+    let notes = View::of(cluster.node("s1")).notes;
     assert!(matches!(&notes[..], [note] if note.text.contains("(127.0.0.2:7946)")), "{notes:?}");
 }
 
@@ -96,7 +97,7 @@ async fn a_seed_that_now_belongs_to_another_cluster_is_lost() {
         cluster.add(name, |_| Node::builder("other").name(name)).await;
     }
     sleep(Duration::from_secs(600)).await;
-    assert_eq!(MEMBERS.map(|name| cluster.node(name).notes().len()), [1, 1]);
+    assert_eq!(MEMBERS.map(|name| View::of(cluster.node(name)).notes.len()), [1, 1]);
 }
 
 /// The kinds of the notes that are logged as warnings during `work`.
@@ -121,7 +122,9 @@ async fn a_voter_that_has_left_is_noted_once_from_30_s_until_it_returns() {
             sleep(Duration::from_secs(3)).await;
             // Longer than the record of the voter lasts.
             expect_notes(&cluster, 1, 400).await;
-            assert!(cluster.node("a").notes()[0].text.starts_with("the voter \"c\" has left"));
+            assert!(
+                View::of(cluster.node("a")).notes[0].text.starts_with("the voter \"c\" has left")
+            );
             cluster.add("c", |builder| builder.voters(voters)).await;
             cluster.agreement().await;
             sleep(Duration::from_secs(2)).await;

@@ -16,9 +16,7 @@ use utoipa::ToSchema;
 
 use super::App;
 use super::read::VIEW_DEADLINE;
-use crate::api::versions::VersionedView;
 use crate::assessment::{State as MemberState, is_unreachable};
-use crate::client::node::document;
 use crate::client::survey::{Answer, Asker, DOWN_DEADLINE, Survey};
 
 /// At most this many members appear. A larger matrix is too large to read.
@@ -90,10 +88,10 @@ impl Asker for Node {
         &'a self,
         _: &'a View,
         member: &'a MemberView,
-    ) -> BoxFuture<'a, Option<VersionedView>> {
+    ) -> BoxFuture<'a, Option<RemoteDocument>> {
         Box::pin(async move {
             let view = self.view_of(&member.name).await.ok()?;
-            Some(VersionedView::new(RemoteDocument::new(&view, self), &[]))
+            Some(RemoteDocument::new(&view, self))
         })
     }
 
@@ -126,11 +124,11 @@ pub(crate) async fn ask(asker: &dyn Asker, view: &View) -> LinksView {
     survey.ask_down_members();
     let report_of =
         |answer: &RemoteDocument| report(answer, &names, &unreachable_from(answer, view));
-    let mut reports = vec![report_of(&document(view.clone()))];
+    let mut reports = vec![report_of(&own_document(view))];
     let mut silent = Vec::new();
     while let Some(Answer { name, view }) = survey.next().await {
         match view {
-            Some(answer) => reports.push(report_of(&answer.view)),
+            Some(answer) => reports.push(report_of(&answer)),
             None => silent.push(name),
         }
     }
@@ -165,6 +163,11 @@ fn shown(view: &View) -> Vec<&str> {
 
 /// The members that the holder of `answer` cannot reach. An answer to an agent omits this, but
 /// gossip has some of them.
+fn own_document(view: &View) -> RemoteDocument {
+    let View { node, joined, view_id, members, contacts, .. } = view.clone();
+    RemoteDocument { node, joined, view_id, members, contacts, ..RemoteDocument::default() }
+}
+
 fn unreachable_from<'a>(answer: &'a RemoteDocument, view: &'a View) -> BTreeSet<&'a str> {
     let reported = view.members.iter().filter(|member| match answer.node == view.node {
         true => is_unreachable(member, view),

@@ -1,9 +1,9 @@
 //! The table of `headcount members`.
 
-use headcount::inspector::VitalsView;
+use headcount::view::VitalsView;
 use headcount::view::{MemberView, View};
 
-use crate::api::vitals::Vitals;
+use crate::assessment::vitals;
 use crate::assessment::{State, is_sure, is_unreachable, successor};
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
@@ -65,7 +65,6 @@ impl Selection<'_> {
 /// The members of a view, those in trouble first. `None` if there are none to list.
 pub(super) fn members(
     view: &View,
-    vitals: &Vitals,
     selection: &Selection<'_>,
     wide: bool,
     terminal: &Terminal,
@@ -85,7 +84,7 @@ pub(super) fn members(
     for group in members.chunk_by(|(one, _), (other, _)| one == other) {
         let shown = group.iter().take(rows_max);
         rows.extend(shown.map(|(state, member)| match wide {
-            true => wide_row(*state, member, vitals.of(&member.name, view), view),
+            true => wide_row(*state, member, vitals(&member.name, view), view),
             false => row(*state, member, view),
         }));
         if group.len() > rows_max {
@@ -190,7 +189,7 @@ mod tests {
     use crate::show::summary::tests::{accused, member, view};
 
     fn shown(view: &View, selection: &Selection<'_>, wide: bool) -> String {
-        members(view, &Vitals::default(), selection, wide, &Terminal::PLAIN).expect("some members")
+        members(view, selection, wide, &Terminal::PLAIN).expect("some members")
     }
 
     #[test]
@@ -229,13 +228,7 @@ mod tests {
         let members = vec![member("n1", "alive"), member(&long, "alive"), accused(&long, "failed")];
         for (width, wide) in [(40, false), (80, false), (80, true), (200, true)] {
             let terminal = Terminal { width, height: Some(24), colour: false };
-            let text = super::members(
-                &view(members.clone()),
-                &Vitals::default(),
-                &Selection::All,
-                wide,
-                &terminal,
-            );
+            let text = super::members(&view(members.clone()), &Selection::All, wide, &terminal);
             let text = text.expect("some members");
             assert!(text.contains("127.0.0.1:7946") == wide, "{width}: {text}");
             assert!(!wide || text.contains("silent for 4.7 s"), "{width}: {text}");

@@ -6,8 +6,8 @@ mod text;
 use std::num::NonZeroUsize;
 
 use headcount::Member;
-use headcount::inspector::DoubtView;
 use headcount::ownership::Assignment;
+use headcount::view::DoubtView;
 use serde::Serialize;
 
 use crate::assessment::{Distrust, is_sure};
@@ -71,28 +71,25 @@ struct Placement<'a> {
 /// owner.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let source = args.source.open().await?;
-    let mut found = source.view_with_vitals().await?;
-    source.suggest_in(&mut found.view);
+    let mut view = source.view().await?;
+    source.suggest_in(&mut view);
 
-    let selection = Selection::of(&found.view, &args.tags)?;
+    let selection = Selection::of(&view, &args.tags)?;
     let assignment = &selection.assignment;
     let keys = args.keys.iter().map(|key| Placement::of(key, assignment, args.replicas)).collect();
 
     if args.json {
         let members = assignment.members().map(name).collect();
-        let doubt = found.doubt.as_ref();
-        output::json(&Document { node: &found.view.node, doubt, members, keys })?;
-        if let Some(distrust) = Distrust::of(&found.view) {
-            remark(&format!(
-                "warning: {}, so the owners may be wrong",
-                distrust.sentence(&found.view)
-            ));
+        let doubt = view.doubt.as_ref();
+        output::json(&Document { node: &view.node, doubt, members, keys })?;
+        if let Some(distrust) = Distrust::of(&view) {
+            remark(&format!("warning: {}, so the owners may be wrong", distrust.sentence(&view)));
         }
     } else {
-        output::line(&text::screen(&found, &selection, &keys, &source.flags(), &Terminal::now()))?;
+        output::line(&text::screen(&view, &selection, &keys, &source.flags(), &Terminal::now()))?;
     }
 
-    let is_well = is_sure(&found.view) && found.doubt.is_none() && !selection.is_empty();
+    let is_well = is_sure(&view) && view.doubt.is_none() && !selection.is_empty();
     if is_well { Ok(()) } else { Err(Failure::Reported) }
 }
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headcount::view::MemberView;
+use headcount::view::View;
 use headcount_state::is_control;
 
 use super::selection::Selection;
 use super::{Placement, name};
-use crate::api::vitals::ViewWithVitals;
 use crate::assessment::State;
 use crate::show::format::{list, plural};
 use crate::show::names::ranges;
@@ -21,13 +21,13 @@ const NAMES_WIDTH: usize = 48;
 /// The node's doubt, the owners, and the members that they are chosen from. `flags` make a
 /// suggested command reach the same node.
 pub(super) fn screen(
-    found: &ViewWithVitals,
+    view: &View,
     selection: &Selection<'_>,
     keys: &[Placement<'_>],
     flags: &str,
     terminal: &Terminal,
 ) -> String {
-    let ViewWithVitals { view, doubt, .. } = found;
+    let doubt = &view.doubt;
     let mut lines = vec![summary::heading(view, terminal)];
     lines.extend(doubt.iter().map(|doubt| summary::doubt_line(doubt, view, terminal)));
     if !selection.is_empty() {

@@ -24,7 +24,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, node: &Node) -> fmt::R
     condition(encoder, &node.condition())?;
     doubt(encoder, node.doubt())?;
     problems(encoder, &node.problems())?;
-    notes(encoder, &node.notes())?;
+    notes(encoder, &node.shared().problems.notes())?;
     quorum(encoder, &node.quorum())?;
     jobs(encoder, &node.shared().jobs)?;
     buffers(encoder, node)

@@ -4,44 +4,38 @@
 //! small, and travels as the documents that an agent serves, so that both sources show the same.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 
-use headcount_state::Name;
+use headcount_state::{Name, Time};
 use headcount_swim::{Ban, Member};
 use headcount_wire::ViewMessage;
 use serde::{Deserialize, Serialize};
 
 use super::history::HistoryDocument;
 use super::orders::OrderResult;
-use super::vitals::VitalsView;
-use super::{HealthView, QuorumView, View};
-use crate::base::release;
+use super::{DoubtView, HealthView, MemberView, QuorumView, View, VitalsView, VotersView};
 use crate::diagnosis::{Problem, ProblemKind};
 use crate::handle::Node;
 use crate::published::remote_view;
-use crate::published::voters::VotersView;
-use crate::status::view::doubt::DoubtView;
 
-/// The JSON document in a reply to an inspector. It may only gain fields.
+/// The JSON document in a reply to an inspector. It may only gain fields. Release 0.1.12 has the
+/// fields from `release` to `voters` beside the view, so they travel here.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Details {
     /// Lists only the members of which the node knows more than their records say.
     pub(crate) view: View,
     /// Without the problems and the contacts, which `view` has.
     pub(crate) health: HealthView,
-    pub(crate) bans: Vec<BanDocument>,
-    release: String,
-    pub(crate) vitals: BTreeMap<String, VitalsView>,
-    pub(crate) period_s: f64,
-    pub(crate) doubt: Option<DoubtView>,
+    pub(crate) bans: Vec<BanView>,
     pub(crate) quorum: QuorumView,
-    /// See [`Node::notes`].
+    release: String,
+    vitals: BTreeMap<String, VitalsView>,
+    period_s: Option<f64>,
+    doubt: Option<DoubtView>,
     #[serde(default)]
-    pub(crate) notes: Vec<String>,
+    notes: Vec<String>,
     #[serde(default)]
-    pub(crate) voters: Option<VotersView>,
-    /// See [`Node::absent_peers`].
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) absent_peers: BTreeMap<String, String>,
+    voters: Option<VotersView>,
     /// Only after an order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) order_result: Option<OrderResult>,
@@ -50,11 +44,47 @@ pub(crate) struct Details {
     pub(crate) history: Option<HistoryDocument>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct BanDocument {
-    pub(crate) name: String,
-    pub(crate) until_ms: u64,
-    pub(crate) reason: String,
+/// A ban.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BanView {
+    /// Name of the member.
+    pub name: String,
+    /// When the ban ends, in Unix milliseconds.
+    pub until_ms: u64,
+    /// Why, in the operator's words.
+    pub reason: String,
+}
+
+impl From<&Ban> for BanView {
+    fn from(Ban { name, until_ms, reason }: &Ban) -> BanView {
+        BanView { name: name.to_string(), until_ms: *until_ms, reason: reason.clone() }
+    }
+}
+
+impl Details {
+    /// Makes `view` and `health` whole, with the members of the table.
+    pub(crate) fn complete(&mut self, records: &[Member], now: Time) {
+        let (view, health) = (&mut self.view, &mut self.health);
+        let mut members = MemberView::all(records, now);
+        for mut observed in take(&mut view.members) {
+            if let Ok(index) = members.binary_search_by(|member| member.name.cmp(&observed.name)) {
+                // Only the record has checked the keys of the tags.
+                observed.tags = take(&mut members[index].tags);
+                members[index] = observed;
+            }
+        }
+        view.members = members;
+        view.release = Some(take(&mut self.release));
+        view.vitals = take(&mut self.vitals);
+        view.doubt = self.doubt.take();
+        view.voters = self.voters.take().filter(|it| *it != VotersView::default());
+
+        health.problems.clone_from(&view.problems);
+        health.contacts.clone_from(&view.contacts);
+        health.period_s = self.period_s;
+        health.notes = take(&mut self.notes);
+    }
 }
 
 /// The encoded reply of `node` to an inspector.
@@ -64,35 +94,28 @@ pub(crate) fn reply(
     history: Option<HistoryDocument>,
     order_result: Option<OrderResult>,
 ) -> Vec<u8> {
-    let listing = node.listing();
-    let mut view = View::listing(node, &listing, has_observations);
+    let reading = node.shared().read();
+    let mut view = View::read(node, &reading, &reading.listing(), has_observations);
     view.problems = view.problems.into_iter().map(for_inspector).collect();
-    let health = HealthView { problems: Vec::new(), contacts: Vec::new(), ..HealthView::of(node) };
-    let ban =
-        |Ban { name, until_ms, reason }| BanDocument { name: name.to_string(), until_ms, reason };
-    let bans = node.bans().into_iter().map(ban).collect();
-    let period_s = node.condition().period.as_secs_f64();
-    let release = release::CURRENT.to_owned();
+    view.notes.retain(|note| note.has_no_secrets);
+    view.absent_peers.clear();
+
+    let mut health = HealthView::new(&view, &reading);
     let details = Details {
+        bans: reading.bans.iter().map(BanView::from).collect(),
+        quorum: QuorumView::new(node.name(), &reading.quorum()),
+        release: view.release.take().unwrap_or_default(),
+        vitals: take(&mut view.vitals),
+        period_s: health.period_s.take(),
+        doubt: view.doubt.take(),
+        notes: take(&mut health.notes),
+        voters: Some(view.voters.take().unwrap_or_default()),
         view,
         health,
-        bans,
-        release,
-        vitals: VitalsView::all(node),
-        period_s,
-        doubt: DoubtView::of(node),
-        quorum: QuorumView::of(node),
-        notes: node.notes().into_iter().filter(|it| it.has_no_secrets).map(|it| it.text).collect(),
-        voters: Some(node.configured_voters()),
-        absent_peers: node
-            .absent_peers()
-            .into_iter()
-            .map(|(name, why)| (name, why.to_owned()))
-            .collect(),
         order_result,
         history,
     };
-    let mut message = ViewMessage::new(remote_view::reply(name, &node.shared().read()));
+    let mut message = ViewMessage::new(remote_view::reply(name, &reading));
     // Fails only for a map whose keys are no strings, and there is none.
     message.details = serde_json::to_string(&details).ok();
     message.encode()

@@ -2,14 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::handle::Node;
 use crate::presence::doubt::Doubt;
+use crate::published::reading::Reading;
 
-/// A [`Doubt`] in serializable form.
+/// Why a node's member list may not show its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DoubtView {
-    /// See [`Doubt::as_str`]. Later releases may add reasons.
+    /// `excluded`, `joining` or `alone`. Later releases may add reasons.
     pub reason: String,
     /// The number of peers that a node expects while it is alone, and otherwise 0.
     pub silent_peers: usize,
@@ -19,11 +20,10 @@ pub struct DoubtView {
 }
 
 impl DoubtView {
-    /// The doubt that `node` has now.
-    pub fn of(node: &Node) -> Option<DoubtView> {
-        let doubt = node.doubt()?;
+    pub(super) fn of(reading: &Reading<'_>) -> Option<DoubtView> {
+        let doubt = reading.doubt()?;
         let silent_peers = if let Doubt::Alone { silent_peers } = doubt { silent_peers } else { 0 };
-        let gone_peers = node.shared().read().presence.gone_names();
+        let gone_peers = reading.presence.gone_names();
         Some(DoubtView { reason: doubt.as_str().to_owned(), silent_peers, gone_peers })
     }
 }

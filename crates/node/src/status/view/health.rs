@@ -4,12 +4,14 @@ use headcount_heartbeat::LinkCondition;
 use headcount_swim::{DEGRADING, Member, Members};
 use serde::{Deserialize, Serialize};
 
-use crate::base::stats::Condition;
 use crate::diagnosis::Problem;
 use crate::handle::Node;
+use crate::published::reading::Reading;
+use crate::published::state::DriverReport;
+use crate::status::view::View;
 
 /// Cluster health as one node sees it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct HealthView {
     /// Name of the node that produced this snapshot.
@@ -53,6 +55,23 @@ pub struct HealthView {
     pub problems: Vec<Problem>,
     /// Members that the node has recently been in direct contact with, sorted by name.
     pub contacts: Vec<ContactView>,
+    /// The current time between two probes, in seconds.
+    #[serde(default)]
+    pub period_s: Option<f64>,
+    /// The groups of leaders that need an operator, a sentence each. Only an agent has any.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// The same warnings as data, in the same order. Absent if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Problem>,
+    /// What will make a later operation fail, or may be a mistake in an agent's configuration file:
+    /// a sentence each. Absent if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+    /// The members from the state file that are not live, and whose addresses serve as seeds. Absent
+    /// if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remembered_peers: Vec<String>,
 }
 
 /// What a node has learned about one member from direct contact: load, link quality and
@@ -93,29 +112,34 @@ pub struct LinkView {
 impl HealthView {
     /// Returns the cluster's current health, as seen by `node`.
     pub fn of(node: &Node) -> HealthView {
-        let health = node.health();
-        let members = node.members();
-        let Condition { local_health, warning, ready, .. } = node.condition();
-        let contacts = ContactView::all(node, &members);
-        let degrading = contacts.iter().filter(|contact| contact.warning >= DEGRADING);
-        let degrading = degrading.map(|contact| contact.name.clone()).collect();
-        let agreement = members.agreement();
+        let reading = node.shared().read();
+        let view = View::read(node, &reading, &reading.listing(), |_| false);
+        let remembered_peers = reading.presence.remembered_peers(&reading.members);
+        let health = HealthView::new(&view, &reading);
+        HealthView { problems: view.problems, contacts: view.contacts, remembered_peers, ..health }
+    }
+
+    /// The health beside a view of the same reading, without the lists that the view has.
+    pub(super) fn new(view: &View, reading: &Reading<'_>) -> HealthView {
+        let DriverReport { health, local_health, warning, period, .. } = reading.report;
+        let degrading = view.contacts.iter().filter(|contact| contact.warning >= DEGRADING);
         HealthView {
-            node: node.name().to_owned(),
-            joined: ready,
+            node: view.node.clone(),
+            joined: view.joined,
             level: health.level.to_string(),
             share: health.share(),
             present: health.present,
             suspect: health.suspect,
             missing: health.missing,
             cause: health.cause.map(|cause| cause.as_str().to_owned()),
-            agree: agreement.agree,
-            of: agreement.heard,
+            agree: view.agree,
+            of: view.of,
             local_health,
             warning,
-            degrading,
-            problems: node.problems(),
-            contacts,
+            degrading: degrading.map(|contact| contact.name.clone()).collect(),
+            period_s: Some(period.as_secs_f64()),
+            notes: view.notes.iter().map(|note| note.text.clone()).collect(),
+            ..HealthView::default()
         }
     }
 }
@@ -142,10 +166,13 @@ impl ContactView {
     /// Returns the load, health and link quality of each live member that `node` has recently heard
     /// from.
     pub fn all(node: &Node, members: &Members) -> Vec<ContactView> {
-        let now = node.now();
-        let contacts = node.contacts();
+        ContactView::read(&node.shared().read(), members)
+    }
+
+    pub(super) fn read(reading: &Reading<'_>, members: &Members) -> Vec<ContactView> {
+        let now = reading.now();
         let of = |member: &Member| {
-            let contact = contacts.get(member.id())?;
+            let contact = reading.samples.contact(member.id())?;
             Some(ContactView {
                 name: member.name().to_string(),
                 heard_s: now.since(contact.heard).as_secs_f64(),

@@ -20,18 +20,19 @@ pub struct HistoryDocument {
     /// Number of members that were asked for, and that `report` does not list.
     pub omitted: usize,
     /// The reasons of the latest failures of the listed members, oldest first.
-    pub failures: Vec<FailureDocument>,
+    pub failures: Vec<FailureView>,
 }
 
 /// Why a member was declared failed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
-pub struct FailureDocument {
+pub struct FailureView {
     /// The name of the member.
     pub name: String,
-    /// The time of its `failed` event, in Unix milliseconds.
+    /// The time of its `failed` event in the reliability report, in Unix milliseconds.
     pub at_ms: u64,
-    /// `silent`, `refused` or `link`.
+    /// `silent` (no answer), `refused` (port closed) or `link` (packet loss).
     pub reason: String,
     /// The time from the member's last ack until the failure, in seconds.
     pub last_ack_s: f64,
@@ -47,15 +48,22 @@ impl HistoryDocument {
         let omitted = keep_latest(&mut report.members);
         let mut listed = BTreeSet::new();
         listed.extend(report.members.iter().map(|member| member.name.as_str()));
+        let mut failures = FailureView::all(node);
+        failures.retain(|failure| listed.contains(failure.name.as_str()));
+        HistoryDocument { failures, report, omitted }
+    }
+}
+
+impl FailureView {
+    /// The latest failures that a node has recorded, oldest first.
+    pub fn all(node: &Node) -> Vec<FailureView> {
         let failures = node.failure_evidence().into_iter();
-        let failures = failures.filter(|(_, name, _)| listed.contains(name.as_str()));
-        let failures = failures.map(|(at_ms, name, evidence)| FailureDocument {
+        Vec::from_iter(failures.map(|(at_ms, name, evidence)| FailureView {
             name: name.to_string(),
             at_ms,
             reason: evidence.reason.to_string(),
             last_ack_s: evidence.last_ack_age.as_secs_f64(),
-        });
-        HistoryDocument { failures: failures.collect(), report, omitted }
+        }))
     }
 }
 

@@ -12,8 +12,9 @@
 //! # }
 //! ```
 
+mod condition;
 pub(crate) mod details;
-pub(crate) mod doubt;
+mod doubt;
 mod health;
 pub(crate) mod history;
 mod keys;
@@ -21,7 +22,8 @@ pub(crate) mod orders;
 mod quorum;
 mod remote;
 mod report;
-pub(crate) mod vitals;
+pub(crate) mod versions;
+mod vitals;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -33,17 +35,25 @@ use headcount_swim::{Census, Event, Member, Members};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::base::listing::Listing;
+use crate::base::release;
 use crate::base::text::spare;
 use crate::diagnosis::Problem;
+use crate::diagnosis::cluster::is_cut_off;
 use crate::handle::Node;
+use crate::published::reading::Reading;
+pub use crate::published::voters::VotersView;
+pub use condition::ConditionView;
+pub use doubt::DoubtView;
 pub use health::{ContactView, HealthView, LinkView};
 pub use keys::{KeyView, KeysView};
 pub use quorum::QuorumView;
 pub use remote::RemoteDocument;
 pub use report::{ClusterReport, EventView, Figures, MemberReport, OutageView, ReportView};
+pub use versions::{AttributesVersionView, MemberVersion};
+pub use vitals::VitalsView;
 
-/// The cluster's membership as one node sees it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+/// A node's status: the cluster's membership as the node sees it, and where the node stands.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct View {
     /// Name of the node that produced this snapshot.
@@ -89,6 +99,34 @@ pub struct View {
     /// The problems that the node has detected, with suggested remedies.
     #[serde(default)]
     pub problems: Vec<Problem>,
+    /// What is no problem now, but will make a later operation fail. Absent if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<Problem>,
+    /// What may make this view incomplete or out of date. Absent in a view of release 0.1.12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub condition: Option<ConditionView>,
+    /// Absent unless the node may not know its cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<DoubtView>,
+    /// The load and uptime of the members that have reported them to this node, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub vitals: BTreeMap<String, VitalsView>,
+    /// The peers of the state file, or of the latest silence, that are not live. Each name has its
+    /// reason. Absent if empty.
+    ///
+    /// - `silent`: expected, and was live in this process.
+    /// - `saved`: expected, and known only from the state file.
+    /// - `refused`: not expected, but not proven dead in this process.
+    /// - `dead`: proven dead.
+    /// - `removed`: has left, or is evicted or forgotten.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub absent_peers: BTreeMap<String, String>,
+    /// The release that the node runs, such as `0.2.0`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
+    /// Absent unless the node has voters or an expected size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voters: Option<VotersView>,
 }
 
 /// The result of a census. In a census, this node compares member lists with every live member.
@@ -223,18 +261,21 @@ pub struct AccusationView {
 impl View {
     /// The cluster's membership as `node` currently sees it.
     pub fn of(node: &Node) -> View {
-        View::listing(node, &node.listing(), |_| true)
+        let reading = node.shared().read();
+        View::read(node, &reading, &reading.listing(), |_| true)
+    }
+
+    /// The field `condition`. For a view of release 0.1.12, it is derived from the problems.
+    pub fn condition(&self) -> ConditionView {
+        self.condition.unwrap_or_else(|| ConditionView::of_problems(&self.problems))
     }
 
     /// The view without the members that failed longer ago and have no record any more, and without
     /// their problems.
     #[doc(hidden)]
     pub fn recent(node: &Node, failed_within: Duration) -> View {
-        View::listing(
-            node,
-            &node.listing().only(|since| node.elapsed(since) <= failed_within),
-            |_| true,
-        )
+        let reading = node.shared().read();
+        View::read(node, &reading, &reading.recent_listing(failed_within), |_| true)
     }
 
     /// As [`View::recent`], but the members come separately, and each is made when it is read.
@@ -243,8 +284,9 @@ impl View {
         node: &Node,
         failed_within: Duration,
     ) -> (View, impl Iterator<Item = MemberView> + Send + use<>) {
-        let listing = node.listing().only(|since| node.elapsed(since) <= failed_within);
-        let (view, now) = (View::listing(node, &listing, |_| false), node.now());
+        let reading = node.shared().read();
+        let (listing, now) = (reading.recent_listing(failed_within), reading.now());
+        let view = View::read(node, &reading, &listing, |_| false);
         let mut names = Vec::from_iter(listing.iter().map(|member| member.name().clone()));
         names.sort_unstable_by(|one, other| one.as_str().cmp(other.as_str()));
         let members = names.into_iter().filter_map(move |name| {
@@ -253,15 +295,34 @@ impl View {
         (view, members)
     }
 
-    /// The view of `node`, with only some of its members.
-    fn listing(node: &Node, listing: &Listing, is_listed: fn(&Member) -> bool) -> View {
-        let contacts = ContactView::all(node, &listing.recorded);
+    /// The status of `node` in one reading, with only some members of the listing.
+    fn read(
+        node: &Node,
+        reading: &Reading<'_>,
+        listing: &Listing,
+        is_listed: fn(&Member) -> bool,
+    ) -> View {
+        let (report, presence, joined) = (&reading.report, &reading.presence, reading.is_ready());
+        let condition = reading.condition();
         View {
             cluster: node.cluster().to_owned(),
-            joined: node.is_ready(),
-            contacts,
-            problems: node.problems_of(&node.shared().read(), listing),
-            ..View::with_members(node.name(), listing, is_listed, node.now())
+            joined,
+            contacts: ContactView::read(reading, &listing.recorded),
+            problems: node.problems_of(reading, condition, listing),
+            notes: node.shared().problems.notes(),
+            condition: Some(ConditionView {
+                stalled: condition.stalled,
+                isolated: condition.isolated,
+                not_reached: condition.not_reached,
+                cut_off: joined && is_cut_off(&report.health, report.lost_together),
+                old_peers_silent: !presence.has_met_peer() && !presence.missed_peers().is_empty(),
+            }),
+            doubt: DoubtView::of(reading),
+            vitals: VitalsView::all(node.name(), reading),
+            absent_peers: presence.absent_peers(&reading.members),
+            release: Some(release::CURRENT.to_owned()),
+            voters: Some(node.configured_voters()).filter(|it| *it != VotersView::default()),
+            ..View::with_members(node.name(), listing, is_listed, reading.now())
         }
     }
 
@@ -286,7 +347,6 @@ impl View {
         members.sort_by(|one, other| one.name.cmp(&other.name));
         View {
             node: node.to_owned(),
-            cluster: String::new(),
             joined: true,
             view_id: show_id(listing.recorded.view_id()),
             agree: agreement.agree,
@@ -295,10 +355,8 @@ impl View {
             live: listing.recorded.live_len(),
             failed_lately: agreement.failed,
             differing_at_most: agreement.differing_at_most(),
-            census: None,
             members,
-            contacts: Vec::new(),
-            problems: Vec::new(),
+            ..View::default()
         }
     }
 }
@@ -339,6 +397,12 @@ impl MemberView {
         .into_iter()
         .filter_map(|(applies, condition)| applies.then_some(condition))
         .collect()
+    }
+
+    /// The members of a reply, whose times refer to the clock of `now`.
+    pub(super) fn all(records: &[Member], now: Time) -> Vec<MemberView> {
+        let names = Names::of(records.iter());
+        records.iter().map(|member| MemberView::new(member, &names, now)).collect()
     }
 
     fn new(member: &Member, names: &Names<'_>, now: Time) -> MemberView {

@@ -1,5 +1,6 @@
 //! The changes that an operator can ask of a node over its gossip port, and their results.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,9 @@ pub enum Order {
     Forget(Vec<String>),
     /// Changes nothing, and tells what `Forget` would make of this name.
     TryForget(String),
+    /// Changes nothing, and tells the absent peers, which an inspector without the right to forget
+    /// them does not get.
+    ListAbsent,
 }
 
 /// What an [`Order`] has done.
@@ -39,6 +43,8 @@ pub enum Done {
     Unbanned(bool),
     /// The outcome for each name.
     Forgotten(Vec<ForgetOutcome>),
+    /// See [`View::absent_peers`](super::View::absent_peers).
+    Absent(BTreeMap<String, String>),
 }
 
 /// The error says why nothing has changed.
@@ -67,6 +73,10 @@ async fn change(node: &Node, order: Order) -> Result<Changed<Done>, NodeError> {
             (Done::Unbanned(result), warning)
         }
         Order::TryForget(name) => (Done::Forgotten(vec![node.forget_outcome(&name)]), None),
+        Order::ListAbsent => {
+            let reading = node.shared().read();
+            (Done::Absent(reading.presence.absent_peers(&reading.members)), None)
+        }
         Order::Forget(names) => {
             let Changed { result, warning } = node.forget_with_outcomes(names).await?;
             (Done::Forgotten(result.into_iter().map(|(_, outcome)| outcome).collect()), warning)

@@ -1,6 +1,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::handle::Node;
+use crate::presence::quorum::Quorum;
 
 /// One node's quorum status: whether the node can reach a majority of the voters.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,9 +39,12 @@ pub struct QuorumView {
 impl QuorumView {
     /// Returns the current quorum status of `node`.
     pub fn of(node: &Node) -> QuorumView {
-        let quorum = node.quorum();
+        QuorumView::new(node.name(), &node.quorum())
+    }
+
+    pub(super) fn new(node: &str, quorum: &Quorum) -> QuorumView {
         QuorumView {
-            node: node.name().to_owned(),
+            node: node.to_owned(),
             verdict: quorum.verdict().as_str().to_owned(),
             majority: quorum.is_majority(),
             basis: quorum.basis().as_str().to_owned(),

@@ -1,13 +1,13 @@
-use headcount_state::Time;
-use headcount_swim::Member;
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use super::{ContactView, LinkView, MemberView, Names, show_id};
+use super::{ContactView, LinkView, MemberVersion, MemberView, Names, show_id, versions};
 use crate::handle::Node;
 use crate::published::remote_view::{RemoteLink, RemoteView};
 
 /// Another member's view of the cluster, in serializable form.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RemoteDocument {
     /// Name of the remote member that supplied this view.
@@ -21,19 +21,16 @@ pub struct RemoteDocument {
     /// The peers that the remote member has recently heard from. The remote member does not report
     /// every field: `load` is always null, and `warning` and `link.phi` are always 0.
     pub contacts: Vec<ContactView>,
+    /// The version vector of this view, by the names of the members.
+    #[serde(default)]
+    pub versions: BTreeMap<String, MemberVersion>,
 }
 
 impl RemoteDocument {
     /// Converts another member's view of the cluster into a serializable document. The parameter
     /// `node` is the local node that fetched the view.
     pub fn new(view: &RemoteView, node: &Node) -> RemoteDocument {
-        RemoteDocument::at(view, node.now())
-    }
-
-    /// Converts an answer at `now`, on the clock that its times refer to.
-    pub(crate) fn at(view: &RemoteView, now: Time) -> RemoteDocument {
         let names = Names::of(view.members.iter());
-        let member = |member: &Member| MemberView::new(member, &names, now);
         let contact = |link: &RemoteLink| ContactView {
             name: names.name(link.member),
             heard_s: link.heard.as_secs_f64(),
@@ -45,8 +42,9 @@ impl RemoteDocument {
             node: view.name.to_string(),
             joined: view.joined,
             view_id: show_id(view.view_id),
-            members: view.members.iter().map(member).collect(),
+            members: MemberView::all(&view.members, node.now()),
             contacts: view.links.iter().map(contact).collect(),
+            versions: versions::vector(&view.members),
         }
     }
 }

@@ -1,16 +1,16 @@
-//! The load and uptime of members. [`View`](super::View) cannot gain fields, so documents have them
-//! next to it.
+//! The load and uptime of members.
 
 use std::collections::BTreeMap;
 
-use headcount_state::Status;
-use headcount_swim::Member;
+use headcount_state::{MemberId, Status};
 use serde::{Deserialize, Serialize};
 
-use crate::handle::Node;
+use crate::published::contact::Contact;
+use crate::published::reading::Reading;
 
 /// What a member reports about its process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct VitalsView {
     /// The load in percent. Null if unknown.
@@ -20,19 +20,17 @@ pub struct VitalsView {
 }
 
 impl VitalsView {
-    /// The vitals of `node` itself and of the alive members that have reported theirs to it, by
-    /// name.
-    pub fn all(node: &Node) -> BTreeMap<String, VitalsView> {
-        let members = node.members();
-        let contacts = node.contacts();
-        let of = |member: &Member| {
-            let contact = contacts.get(member.id()).filter(|_| member.status() == Status::Alive)?;
-            let uptime = contact.uptime? + node.elapsed(contact.heard);
+    /// The vitals of the node called `own`, and of the alive members that have reported theirs to it.
+    pub(super) fn all(own: &str, reading: &Reading<'_>) -> BTreeMap<String, VitalsView> {
+        let now = reading.now();
+        let of = |(id, contact): &(MemberId, Contact)| {
+            let member = reading.members.shared(*id).filter(|it| it.status() == Status::Alive)?;
+            let uptime = contact.uptime? + now.since(contact.heard);
             Some((member.name().to_string(), contact.load, uptime))
         };
-        let own = node.shared().read().report.vitals;
-        let all =
-            members.live().filter_map(of).chain([(node.name().to_owned(), own.load, own.uptime)]);
+        let vitals = reading.report.vitals;
+        let all = reading.samples.contacts.iter().filter_map(of);
+        let all = all.chain([(own.to_owned(), vitals.load, vitals.uptime)]);
         BTreeMap::from_iter(all.map(|(name, load, uptime)| {
             (name, VitalsView { load, uptime_s: Some(uptime.as_secs()) })
         }))

@@ -3,6 +3,7 @@
 use headcount::Node;
 use headcount::keys::Key;
 use headcount::testing::Network;
+use headcount::view::HealthView;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -49,14 +50,14 @@ async fn forgotten_peers_of_a_state_file_are_contacted_only_as_configured_seeds(
             sleep(SETTLE).await;
         };
         restart(&mut nodes).await;
-        assert_eq!(nodes[1].remembered_peers(), ["n3"]);
+        assert_eq!(HealthView::of(&nodes[1]).remembered_peers, ["n3"]);
         assert!(is_contacted(&nodes[2]).await);
 
         for node in &nodes[..2] {
             node.forget(&["n3"]).await.expect("it runs");
         }
         sleep(SETTLE).await;
-        assert_eq!(nodes[1].remembered_peers(), [""; 0]);
+        assert_eq!(HealthView::of(&nodes[1]).remembered_peers, [""; 0]);
         assert_eq!(is_contacted(&nodes[2]).await, stays_seed);
         restart(&mut nodes).await;
         assert_eq!(is_contacted(&nodes[2]).await, stays_seed, "after another restart");

@@ -1,9 +1,6 @@
-//! What an agent knows about the peers of its state file, and of its latest silence.
+//! Why the peers of a node's state file, and of its latest silence, are absent.
 
 use std::collections::BTreeMap;
-
-use headcount::Node;
-use serde::{Deserialize, Serialize};
 
 /// Why a peer is absent.
 #[derive(Clone, Copy, Debug)]
@@ -33,22 +30,12 @@ impl Absence {
 }
 
 /// The reasons by the names of the peers. They are text, because later releases may add reasons.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct AbsentPeers(pub(crate) BTreeMap<String, String>);
+pub(crate) type AbsentPeers = BTreeMap<String, String>;
 
-impl AbsentPeers {
-    pub(crate) fn of(node: &Node) -> AbsentPeers {
-        let peers = node.absent_peers().into_iter();
-        AbsentPeers(peers.map(|(name, reason)| (name, reason.to_owned())).collect())
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The names of the peers that are absent for one of these reasons.
-    pub(crate) fn names(&self, reasons: &[Absence]) -> impl Iterator<Item = &String> {
-        let peers = self.0.iter();
-        peers.filter(|(_, text)| reasons.iter().any(|it| it.as_str() == *text)).map(|it| it.0)
-    }
+/// The names of the peers that are absent for one of these reasons.
+pub(crate) fn absent_for<'a>(
+    reasons: &[Absence],
+    peers: &'a AbsentPeers,
+) -> impl Iterator<Item = &'a String> {
+    peers.iter().filter(|(_, text)| reasons.iter().any(|it| it.as_str() == *text)).map(|it| it.0)
 }

@@ -1,7 +1,7 @@
 //! The member filter of `headcount members`, `headcount watch` and `GET /v1/members`.
 
 use clap::ValueEnum;
-use headcount::text;
+use headcount::internal::text;
 use headcount::view::MemberView;
 
 use crate::assessment::State;

@@ -72,7 +72,7 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
     }
     let styled = error.render();
     let plain = styled.to_string();
-    let text = match headcount::text::redact(&plain) {
+    let text = match headcount::internal::text::redact(&plain) {
         Cow::Borrowed(_) if terminal.colour => styled.ansi().to_string(),
         redacted => redacted.into_owned(),
     };
@@ -81,7 +81,7 @@ pub(crate) fn print(error: &clap::Error) -> ExitCode {
     if !error.use_stderr() {
         return crate::finish(output::line(&text));
     }
-    let message = headcount::text::redact(plain.trim_start_matches("error: ").trim_end());
+    let message = headcount::internal::text::redact(plain.trim_start_matches("error: ").trim_end());
     output::note(&crate::agent::json_error(&message).unwrap_or(text));
     crate::log_queue::flush();
     ExitCode::from(2)

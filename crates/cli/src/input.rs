@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use headcount::Name;
 use headcount::config::{Detector, Exchange, GossipMode};
-use headcount::text;
+use headcount::internal::text;
 
 /// A ticket is much shorter than this.
 pub(crate) const TICKET_BYTES_MAX: u64 = 16 * 1024;
@@ -23,7 +23,7 @@ pub(crate) fn read_ticket(path: &Path) -> Result<String, String> {
 }
 
 pub(crate) fn unreadable_ticket(path: &Path, error: &std::io::Error) -> String {
-    let (path, problem) = headcount::keys::unreadable(path, error);
+    let (path, problem) = headcount::internal::unreadable_key_file(path, error);
     format!("{path} {problem}")
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use headcount::text::redact;
+use headcount::internal::text::redact;
 use tokio::sync::mpsc::{self, Receiver, Sender, error::TrySendError};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;

@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use headcount::replace;
-use headcount::text::escape_controls_except;
+use headcount::internal::replace;
+use headcount::internal::text::escape_controls_except;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 use serde::Serialize;
 

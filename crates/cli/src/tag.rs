@@ -1,9 +1,7 @@
 //! The syntax of tags in flags, filters, variables and files: `KEY=VALUE`.
 
-use headcount::text;
+use headcount::internal::{SESSION_TAG, text};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-
-use crate::api::SESSION_TAG;
 
 /// The characters of a tag that a query escapes.
 const IN_QUERY: &AsciiSet =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headcount::Node;
+use headcount::internal::NodeInternals;
 use tokio::time::sleep;
 use tracing::Instrument;
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use headcount::{Problem, ProblemKind, ProblemReporter};
+use headcount::internal::ProblemKind;
+use headcount::{Problem, ProblemReporter};
 use headcount_state::Time;
 use rand::TryRng;
 use rand::rngs::SysRng;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use headcount::inspector::{InspectError, Inspection, Inspector};
+use headcount::internal::inspector::{InspectError, Inspection, Inspector};
 use headcount::keys::Ticket;
 use pyo3::prelude::*;
 use tokio::time::{Instant, sleep};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
+use headcount::internal::{NodeInternals, ForgetOutcome};
 use futures_util::{StreamExt, stream};
 use headcount::Doubt;
-use headcount::ForgetOutcome;
 use headcount::NodeError;
 use headcount::member::Tags;
 use headcount::ownership::OwnershipChanges;

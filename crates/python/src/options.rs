@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use headcount::config::GossipMode;
 use headcount::keys::Ticket;
-use headcount::text::host_port;
+use headcount::internal::text::host_port;
 use headcount::{Builder, Serving};
 use pyo3::prelude::*;
 

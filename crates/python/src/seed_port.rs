@@ -13,6 +13,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use headcount::internal::{NodeInternals};
 use headcount::Node;
 use headcount::transport::{Transport, Udp};
 use tokio::io::copy_bidirectional;

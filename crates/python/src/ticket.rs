@@ -19,5 +19,5 @@ pub(crate) fn new_ticket(cluster: String, seeds: Vec<String>) -> PyResult<String
 
 #[pyfunction]
 pub(crate) fn redact(text: &Bound<'_, PyString>) -> String {
-    headcount::text::redact(&text.to_string_lossy()).into_owned()
+    headcount::internal::text::redact(&text.to_string_lossy()).into_owned()
 }

@@ -5,8 +5,8 @@
 //! Alternatives considered: `hrw-hash` sorts all members for each key. `mpchash` cannot name the
 //! next member for a key, and adds eight crates.
 
+use headcount::internal::scores;
 use headcount::member::MemberId;
-use headcount::ownership::scores;
 use headcount::{Member, Name};
 use tower::discover::Change;
 

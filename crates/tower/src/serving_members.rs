@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_core::Stream;
+use headcount::internal::EventsInternals;
 use headcount::member::Contacts;
 use headcount::{Events, Member, Node};
 use tokio::sync::mpsc;

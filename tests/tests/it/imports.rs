@@ -32,7 +32,7 @@ crates/swim/src/detector
     timing
 
 crates/node/src
-    testing
+    internal testing
     start
     driver
     net
@@ -44,6 +44,14 @@ crates/node/src
     diagnosis
     presence transport
     base
+
+crates/node/src/diagnosis
+    watchers
+    rules
+    alone cluster notes old_release seeds
+    reports
+    finding
+    kind remedy
 
 crates/node/src/rpc
     client

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount::{Node, ProblemKind, ProblemReporter};
+use headcount::internal::ProblemKind;
+use headcount::{Node, ProblemReporter};
 use tokio::time::timeout;
 
 use crate::agent::groups;

@@ -12,7 +12,8 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use headcount::config::{Detector, Parameters};
-use headcount::{Node, Part, Problem, ProblemKind, Remedy};
+use headcount::internal::{NodeInternals, Part, ProblemKind, Remedy};
+use headcount::{Node, Problem};
 use humantime::format_duration;
 
 /// Compares the settings whenever the node has adopted others, which a node without seeds does

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use headcount::text;
+use headcount::internal::text;
 use serde_json::json;
 
 use crate::agent::options::CONFIG_BYTES_MAX;

@@ -11,6 +11,7 @@ use std::io;
 use std::sync::OnceLock;
 
 use headcount::Node;
+use headcount::internal::NodeInternals;
 use tracing::level_filters::LevelFilter;
 use tracing::{Id, Level, Span};
 use tracing_subscriber::filter::Targets;

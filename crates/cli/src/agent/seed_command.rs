@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use headcount::discovery::{Discovery, Schedule};
-use headcount::text;
+use headcount::internal::text;
 use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::timeout;

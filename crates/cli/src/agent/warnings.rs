@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount::{Node, Problem, ProblemKind};
+use headcount::internal::ProblemKind;
+use headcount::{Node, Problem};
 
 use crate::api::groups::{FINDINGS_PREFIX, Findings, WARNINGS_PER_HOOK, printable};
 use crate::child::redact_tickets;

@@ -113,7 +113,7 @@ pub(crate) struct Forget {
 pub(crate) struct ForgetPreview {
     /// `forgotten`, `live` or `unknown`.
     #[schema(value_type = String)]
-    pub(crate) outcome: headcount::ForgetOutcome,
+    pub(crate) outcome: headcount::internal::ForgetOutcome,
 }
 
 /// New values of tags. Null removes a tag.

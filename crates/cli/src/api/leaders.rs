@@ -3,8 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use headcount::text::shell_word;
-use headcount::{Problem, ProblemKind, Severity};
+use headcount::internal::ProblemKind;
+use headcount::internal::text::shell_word;
+use headcount::{Problem, Severity};
 use headcount_lead::{Fitness, Leader, Token};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

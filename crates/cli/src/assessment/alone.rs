@@ -8,11 +8,11 @@
 //!
 //! The view of a node that is alone may still be trusted: [`super::Distrust`] is a separate test.
 
+use headcount::Problem;
+use headcount::internal::{ProblemKind, SESSION_TAG};
 use headcount::view::{MemberView, View};
-use headcount::{Problem, ProblemKind};
 
 use super::state::State;
-use crate::api::SESSION_TAG;
 
 /// Any finding that the node lacks its peers, in words.
 pub(crate) fn sign_of_being_alone(view: &View) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! Whether a view can be trusted, and which members its node cannot reach.
 
 use headcount::Status;
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 use headcount::view::{MemberView, View};
 
 use super::status::parse_status;

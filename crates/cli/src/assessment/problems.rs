@@ -1,7 +1,8 @@
 //! What the problems of a view are about.
 
+use headcount::Problem;
+use headcount::internal::ProblemKind;
 use headcount::view::View;
-use headcount::{Problem, ProblemKind};
 
 /// The problems about the whole cluster or the whole view, the most serious first.
 pub(crate) fn general_problems(view: &View) -> impl Iterator<Item = &Problem> {

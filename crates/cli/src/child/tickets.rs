@@ -1,6 +1,6 @@
 //! Keeps tickets out of the output of a command, which arrives in pieces and need not be text.
 //!
-//! A ticket has the same form as in `headcount::text::redact`. Keys stay, because hashes look like
+//! A ticket has the same form as in `headcount::internal::text::redact`. Keys stay, because hashes look like
 //! them.
 
 const PREFIX: &[u8] = b"hc1_";

@@ -9,9 +9,11 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use headcount::inspector::{Done, HistoryDocument, InspectError, Inspection, Inspector, Order};
+use headcount::internal::inspector::{
+    Done, HistoryDocument, InspectError, Inspection, Inspector, Order,
+};
+use headcount::internal::text::{clean, shell_word};
 use headcount::keys::Ticket;
-use headcount::text::{clean, shell_word};
 use headcount::view::{MemberView, RemoteDocument, View};
 use headcount::{Builder, Node};
 

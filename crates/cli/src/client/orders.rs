@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use headcount::ForgetOutcome;
-use headcount::inspector::{Done, Order};
+use headcount::internal::ForgetOutcome;
+use headcount::internal::inspector::{Done, Order};
 use headcount::view::{HealthView, ReportView, View};
 use hyper::Method;
 use hyper::body::Bytes;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
-use headcount::Reader;
-use headcount::inspector::BanView;
+use headcount::internal::Reader;
+use headcount::internal::inspector::BanView;
 use headcount::view::{HealthView, MemberView, RemoteDocument, View};
 use hyper::Method;
 use hyper::body::Bytes;

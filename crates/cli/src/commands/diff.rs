@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use headcount::text::shell_word;
+use headcount::internal::text::shell_word;
 use headcount::view::MemberView;
 use headcount::view::{MemberVersion, RemoteDocument};
 use headcount_state::VectorOrder;

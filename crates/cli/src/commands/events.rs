@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use headcount::inspector::FailureView;
+use headcount::internal::inspector::FailureView;
 use headcount::view::{AccusationView, MemberReport, MemberView, View};
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -1,10 +1,9 @@
 //! `headcount explain`: why a member has its status, as a time line.
 
-use headcount::ProblemKind;
-use headcount::inspector::BanView;
+use headcount::internal::inspector::BanView;
+use headcount::internal::{Part, ProblemKind, Reader, Remedy};
 use headcount::view::VitalsView;
 use headcount::view::{ClaimView, MemberView, View};
-use headcount::{Part, Reader, Remedy};
 
 use crate::assessment::vitals;
 use crate::assessment::{State, is_sure, successor};

@@ -3,7 +3,7 @@
 //! With `--json`, the checks are in `checks`, or `checks_error` says why there are none. Neither
 //! form shows credentials, headers, a query or a reply's body.
 
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 use headcount::view::MemberView;
 use headcount::view::VitalsView;
 use hyper::Method;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use headcount::Problem;
 use headcount::health::HealthLevel;
+use headcount::internal::ProblemKind;
 use headcount::view::{ContactView, HealthView, LinkView, MemberView, View};
-use headcount::{Problem, ProblemKind};
 
 use crate::api::groups::warning_text;
 use crate::assessment::{Assessment, Counts, State, is_alone_since_start, is_sure, replaced_count};

@@ -1,8 +1,9 @@
 //! `headcount leaders`: the leader of each group, the lag of its replicas, and what the group waits
 //! for.
 
+use headcount::Problem;
+use headcount::internal::{ProblemKind, Reader};
 use headcount::view::View;
-use headcount::{Problem, ProblemKind, Reader};
 
 use crate::api::groups::{GroupView, warning_text};
 use crate::api::leaders::LeaderView;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use headcount::Problem;
+use headcount::internal::{ProblemKind, release};
 use headcount::view::{MemberView, View};
-use headcount::{Problem, ProblemKind, release};
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 

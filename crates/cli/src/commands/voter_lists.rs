@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 use headcount::view::VotersView;
 
 use crate::commands::releases::Answers;

@@ -95,7 +95,7 @@ impl Running {
         let lines = exit.stderr.lines().filter(|line| !line.starts_with(warnings::PREFIX));
         let lines: Vec<_> = lines.map(str::trim).filter(|line| !line.is_empty()).collect();
         let last = lines[lines.len().saturating_sub(LINES)..].join(" / ");
-        headcount::text::spare(&last);
+        headcount::internal::text::spare(&last);
         let colon = if last.is_empty() { "" } else { ": " };
         Err(format!("{failure}{colon}{last}"))
     }

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 use humantime::format_duration;
 
 use crate::agent::handlers::error::Refusal;

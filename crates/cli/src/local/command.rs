@@ -1,7 +1,7 @@
 //! The commands of the prompt: their syntax, their help and their completion.
 
 use headcount::Serving;
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 
 use crate::local::action::{Action, Verb};
 use crate::local::impairment::LinkChange;

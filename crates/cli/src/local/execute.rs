@@ -1,7 +1,7 @@
 //! Carries out the commands of the prompt.
 
 use headcount::Node;
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 use headcount::view::RemoteDocument;
 use headcount::view::{HealthView, View};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 use hyper::Method;
 
 use super::payload;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use headcount::text::escape_controls;
+use headcount::internal::text::escape_controls;
 
 use crate::output;
 

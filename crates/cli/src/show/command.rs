@@ -41,8 +41,8 @@ pub(crate) fn in_backticks(text: &str) -> Vec<Range<usize>> {
 
 #[cfg(test)]
 mod tests {
-    use headcount::text::shell_operand;
-    use headcount::{Part, Reader, Remedy};
+    use headcount::internal::text::shell_operand;
+    use headcount::internal::{Part, Reader, Remedy};
 
     use super::*;
     use crate::show::terminal::Terminal;

@@ -1,7 +1,7 @@
 //! The assessment of a view in one sentence, and the next step. Commands and the agent's page both
 //! show it.
 
-use headcount::text::shell_operand;
+use headcount::internal::text::shell_operand;
 use headcount::view::{MemberView, View};
 use serde::Serialize;
 

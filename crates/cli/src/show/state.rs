@@ -1,8 +1,8 @@
 //! The state of a member in words and signs, for commands and the page.
 
+use headcount::internal::SESSION_TAG;
 use headcount::view::{AccusationView, ClaimView, MemberView};
 
-use crate::api::SESSION_TAG;
 use crate::assessment::{State, Transition};
 use crate::show::format::{age, list};
 use crate::show::table::Cell;

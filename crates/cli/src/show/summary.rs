@@ -1,10 +1,11 @@
 //! What every screen about a cluster says: its members by state, whether the peers agree, whether
 //! this node is part of it, and what to do next.
 
-use headcount::text::escape_controls;
+use headcount::Problem;
+use headcount::internal::text::escape_controls;
+use headcount::internal::{ProblemKind, Reader};
 use headcount::view::DoubtView;
 use headcount::view::View;
-use headcount::{Problem, ProblemKind, Reader};
 
 use crate::api::groups::warning_text;
 use crate::assessment::{

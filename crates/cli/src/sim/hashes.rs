@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use headcount::text;
+use headcount::internal::text;
 use serde::Serialize;
 
 use crate::failure::Failure;

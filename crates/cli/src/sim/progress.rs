@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use headcount::internal::text::escape_controls;
 use headcount::member::Time;
-use headcount::text::escape_controls;
 use headcount_sim::{Scenario, Simulation};
 
 use crate::show::format::age;

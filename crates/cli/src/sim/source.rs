@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 
 use clap::builder::ArgPredicate;
-use headcount::{GossipMode, text};
+use headcount::GossipMode;
+use headcount::internal::text;
 use headcount_sim::{Class, Scenario, ScenarioError, swarm};
 
 use crate::failure::Failure;

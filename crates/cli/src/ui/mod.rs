@@ -11,7 +11,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router, middleware};
-use headcount::Reader;
+use headcount::internal::Reader;
 use headcount::view::RemoteDocument;
 use tokio::sync::watch;
 

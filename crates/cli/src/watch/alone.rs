@@ -8,12 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use headcount::internal::SESSION_TAG;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
 use super::fail_open::HOLD_MAX;
 use super::selection::Selector;
-use crate::api::SESSION_TAG;
 use crate::assessment::{State, has_failed_without_reason, is_peer, is_refused};
 
 /// When the agent hears a peer again, the other peers get this long to return.

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
-use headcount::replace::{Draft, open_resolved, resolve};
+use headcount::internal::replace::{Draft, open_resolved, resolve};
 use rustix::fs::{Access, access};
 
 const READABLE_BY_ALL: u32 = 0o444;

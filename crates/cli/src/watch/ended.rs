@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use headcount::internal::SESSION_TAG;
 use headcount::view::{MemberView, View};
 
 use super::recent::find;
 use super::selection::Selection;
-use crate::api::SESSION_TAG;
 use crate::assessment::{Absence, AbsentPeers, State, absent_for};
 
 #[derive(Default)]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use headcount::inspector::BanView;
+use headcount::internal::inspector::BanView;
 use headcount::view::View;
 
 use super::recent::find;

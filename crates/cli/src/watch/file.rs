@@ -60,7 +60,7 @@ impl RenderedFile {
         if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(invalid("is not a regular file; name a file".to_owned()));
         }
-        headcount::replace::resolve(path).map_err(|error| invalid(error.to_string()))?;
+        headcount::internal::replace::resolve(path).map_err(|error| invalid(error.to_string()))?;
         disk::check(path).map_err(|error| {
             let cause = match error.kind() {
                 io::ErrorKind::NotFound => "its directory does not exist".to_owned(),

@@ -106,7 +106,7 @@ impl Template {
 fn read_checked(path: &Path, shipped: Option<Shipped>) -> Result<String, String> {
     let source = match shipped {
         Some(shipped) => shipped.source().to_owned(),
-        None => headcount::text::read(path, SOURCE_BYTES_MAX).map_err(|error| {
+        None => headcount::internal::text::read(path, SOURCE_BYTES_MAX).map_err(|error| {
             format!("{error}; name a file, or one of hosts, nginx, haproxy and prometheus")
         })?,
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use headcount::ProblemKind;
+use headcount::internal::ProblemKind;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 

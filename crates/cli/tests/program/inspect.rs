@@ -287,7 +287,8 @@ fn many_inspectors_are_served_without_blocking_members() {
     let (a, b) = (&cluster.nodes[0], &cluster.nodes[1]);
     let (address, deadline) = (a.address().to_string(), headcount_tests::HANG_TIMEOUT);
     cluster.runtime.block_on(async {
-        let inspector = headcount::inspector::Inspector::new(&Node::builder(cluster_name())).await;
+        let inspector =
+            headcount::internal::inspector::Inspector::new(&Node::builder(cluster_name())).await;
         let inspector = inspector.expect("no keys");
         let crowd = (0..100).map(|_| inspector.inspect(&address, deadline));
         let (answers, view) = tokio::join!(futures_util::future::join_all(crowd), b.view_of("a"));

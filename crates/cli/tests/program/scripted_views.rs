@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use headcount::release::PREVIOUS;
+use headcount::internal::release::PREVIOUS;
 use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::{Value, json};
 

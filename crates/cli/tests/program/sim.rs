@@ -272,7 +272,7 @@ fn a_file_in_an_unknown_encoding_is_refused() {
     // Latin-1, and UTF-16 without a byte order mark.
     for bytes in [&b"name='caf\xe9'\n"[..], b"n\0a\0m\0e\0"] {
         fs::write(&file, bytes).expect("written");
-        let problem = headcount::text::decode(bytes, 99).expect_err("another encoding");
+        let problem = headcount::internal::text::decode(bytes, 99).expect_err("another encoding");
         let error = format!("{file}: cannot be read: {problem}\n");
         assert_refused(&["sim", "run", &file], &[&error]);
     }

@@ -1,6 +1,4 @@
 //! The releases that can share a cluster with this one.
-//!
-//! This module serves the `headcount` program. It is no stable interface.
 
 use std::sync::LazyLock;
 

@@ -183,8 +183,7 @@ async fn read(path: &Path) -> Result<(KeyList, Option<String>), NodeError> {
 ///
 /// # Errors
 /// The file cannot be read, or is no text.
-#[doc(hidden)]
-pub fn read_file(path: &Path) -> Result<String, NodeError> {
+pub(crate) fn read_file(path: &Path) -> Result<String, NodeError> {
     text::read(path, FILE_BYTES_MAX).map_err(|error| {
         let (path, mut problem) = unreadable(path, &error);
         if error.kind() == io::ErrorKind::InvalidData {
@@ -196,8 +195,7 @@ pub fn read_file(path: &Path) -> Result<String, NodeError> {
 
 /// The path to show, and the problem, for a key file or a ticket file that cannot be read. If there
 /// is no such file, the path may be the secret itself, so only its existing folder is shown.
-#[doc(hidden)]
-pub fn unreadable(path: &Path, error: &io::Error) -> (String, String) {
+pub(crate) fn unreadable(path: &Path, error: &io::Error) -> (String, String) {
     let problem = format!("cannot be read: {error}");
     if path.symlink_metadata().is_ok() {
         return (path.display().to_string(), problem);

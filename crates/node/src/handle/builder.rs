@@ -142,8 +142,7 @@ impl Builder {
     }
 
     /// Makes a session answer its peers from the store of its agent, and hold no copy.
-    #[doc(hidden)]
-    pub fn share_store_of(mut self, agent: &Node) -> Builder {
+    pub(crate) fn share_store_of(mut self, agent: &Node) -> Builder {
         self.agent_store = Some(agent.store().clone());
         self
     }
@@ -492,16 +491,14 @@ impl Builder {
     }
 
     /// This node is an agent, so the commands in its log need no `--node`.
-    #[doc(hidden)]
-    pub fn agent(mut self) -> Builder {
+    pub(crate) fn agent(mut self) -> Builder {
         self.is_agent = true;
         self
     }
 
     /// Adds to the warning about the state file of another member what else this node inherits with
     /// the file.
-    #[doc(hidden)]
-    pub fn takeover_note(mut self, note: impl Into<String>) -> Builder {
+    pub(crate) fn takeover_note(mut self, note: impl Into<String>) -> Builder {
         self.takeover_note = Some(note.into());
         self
     }

@@ -72,8 +72,7 @@ impl Node {
     }
 
     /// For the agent: removes the handler of a service. Its running calls go on.
-    #[doc(hidden)]
-    pub fn stop_serving(&self, service: &str) {
+    pub(crate) fn stop_serving(&self, service: &str) {
         self.services().remove(service);
     }
 

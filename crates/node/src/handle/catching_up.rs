@@ -100,8 +100,10 @@ impl Node {
     }
 
     /// Makes [`Node::catching_up`] wait until `check` returns `None`.
-    #[doc(hidden)]
-    pub fn set_voter_progress(&self, check: impl Fn() -> Option<String> + Send + Sync + 'static) {
+    pub(crate) fn set_voter_progress(
+        &self,
+        check: impl Fn() -> Option<String> + Send + Sync + 'static,
+    ) {
         *self.inner.voter_progress.0.lock().unwrap_or_else(PoisonError::into_inner) =
             Some(Arc::new(check));
     }

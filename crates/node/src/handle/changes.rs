@@ -26,16 +26,15 @@ const NOT_SAVED: &str =
     "the change is not in the state file of this member; see its log or `headcount doctor`";
 
 /// The result of a change that has been made.
-#[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Changed<T> {
+    /// What the change has done.
     pub result: T,
     /// Why the change may still be lost.
     pub warning: Option<String>,
 }
 
 /// What `forget` has made of a name.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ForgetOutcome {
@@ -128,8 +127,7 @@ impl Node {
     }
 
     /// As [`Node::set_parameters`], and also returns the warning.
-    #[doc(hidden)]
-    pub fn set_parameters_with_warning(
+    pub(crate) fn set_parameters_with_warning(
         &self,
         detector: Detector,
         detection_time: Duration,
@@ -142,8 +140,7 @@ impl Node {
     }
 
     /// As [`Node::evict`], and also returns the warning.
-    #[doc(hidden)]
-    pub fn evict_with_warning<'a>(
+    pub(crate) fn evict_with_warning<'a>(
         &'a self,
         name: &'a str,
         duration: Duration,
@@ -157,8 +154,7 @@ impl Node {
     }
 
     /// As [`Node::unban`], and also returns the warning.
-    #[doc(hidden)]
-    pub fn unban_with_warning<'a>(
+    pub(crate) fn unban_with_warning<'a>(
         &'a self,
         name: &'a str,
     ) -> BoxedCall<'a, Result<Changed<bool>, NodeError>> {
@@ -171,8 +167,7 @@ impl Node {
     }
 
     /// As [`Node::forget`], with the outcome for each name, and the warning.
-    #[doc(hidden)]
-    pub fn forget_with_outcomes(
+    pub(crate) fn forget_with_outcomes(
         &self,
         names: Vec<String>,
     ) -> BoxedCall<'_, Result<Changed<ForgetOutcomes>, NodeError>> {
@@ -195,8 +190,7 @@ impl Node {
     }
 
     /// What [`Node::forget`] would make of this name now.
-    #[doc(hidden)]
-    pub fn forget_outcome(&self, name: &str) -> ForgetOutcome {
+    pub(crate) fn forget_outcome(&self, name: &str) -> ForgetOutcome {
         if self.member(name).is_some_and(|member| member.is_live()) {
             ForgetOutcome::Live
         } else if self.unknown_among(&[name.to_owned()]).is_empty() {

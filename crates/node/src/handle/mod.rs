@@ -211,8 +211,7 @@ impl Node {
     /// The names of the members that are proven dead, among those that
     /// [`View::recent`](crate::view::View::recent) lists. They include missing members whose
     /// records have expired.
-    #[doc(hidden)]
-    pub fn proven_dead_within(&self, failed_within: Duration) -> Vec<String> {
+    pub(crate) fn proven_dead_within(&self, failed_within: Duration) -> Vec<String> {
         let listing = self.inner.shared.read().recent_listing(failed_within);
         let proven = listing.iter().filter(|member| member.is_proven_dead());
         proven.map(|member| member.name().to_string()).collect()
@@ -502,8 +501,7 @@ impl Node {
     }
 
     /// The parameters, and when an operator has set them, in Unix milliseconds.
-    #[doc(hidden)]
-    pub fn parameters_with_change(&self) -> (Parameters, Option<u64>) {
+    pub(crate) fn parameters_with_change(&self) -> (Parameters, Option<u64>) {
         let report = self.inner.shared.read().report;
         (report.parameters, report.set_at_ms)
     }
@@ -563,15 +561,13 @@ impl Node {
 
     /// Lets a new session apply the bans and parameters that its agent has from a state file and
     /// does not gossip.
-    #[doc(hidden)]
-    pub async fn borrow_settings_of(&self, agent: &Node) -> Result<(), NodeError> {
+    pub(crate) async fn borrow_settings_of(&self, agent: &Node) -> Result<(), NodeError> {
         let settings = agent.execute(Command::DoubtfulSettings).await?;
         self.command(Command::BorrowSettings(Box::new(settings))).await
     }
 
     /// The span that names this node in the log.
-    #[doc(hidden)]
-    pub fn span(&self) -> &Span {
+    pub(crate) fn span(&self) -> &Span {
         &self.inner.span
     }
 

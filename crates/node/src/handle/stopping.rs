@@ -75,8 +75,7 @@ impl Node {
 
     /// As [`Node::leave`], but takes half the deadline and 30 s more if that is needed to get the
     /// shared maps to a peer.
-    #[doc(hidden)]
-    pub async fn leave_keeping_maps(&self, deadline: Duration) -> Leave {
+    pub(crate) async fn leave_keeping_maps(&self, deadline: Duration) -> Leave {
         self.leave_boxed(deadline, true).await
     }
 

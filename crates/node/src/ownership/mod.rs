@@ -144,8 +144,7 @@ impl Assignment {
 
 /// The score of each member for `key`. The id breaks ties. Scores are the same on all platforms and
 /// in all versions.
-#[doc(hidden)]
-pub fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
+pub(crate) fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
     let key = xxh3_64_with_seed(key, KEY_SEED);
     move |id| {
         // SplitMix64's finaliser: every bit of the score depends on all bits of both hashes.

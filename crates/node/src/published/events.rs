@@ -97,8 +97,7 @@ impl Events {
 
     /// For `headcount-tower`: polls for the next event, with the time at which the node published
     /// it. A `Snapshot` or a `Gap` has the present time.
-    #[doc(hidden)]
-    pub fn poll_next_stamped(
+    pub(crate) fn poll_next_stamped(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<Option<(Event, Instant)>> {

@@ -36,8 +36,7 @@ pub struct RemoteView {
     /// The Headcount release that the remote member runs, such as `0.2.0`. `None` if its reply does
     /// not say.
     pub release: Option<String>,
-    /// For `headcount doctor`. `None` if the reply does not say.
-    #[doc(hidden)]
+    /// The remote member's voters or expected size. `None` if its reply does not say.
     pub voters: Option<VotersView>,
 }
 

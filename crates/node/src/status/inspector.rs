@@ -1,7 +1,5 @@
 //! Reads the view of any node over its gossip port, or gives it an order, without joining its
 //! cluster.
-//!
-//! This module serves the `headcount` program and the Python package. It is no stable interface.
 
 use std::io;
 use std::net::SocketAddr;
@@ -163,7 +161,6 @@ impl Inspector {
     }
 
     /// The warning about an item that a comment in the list of keys hides.
-    #[doc(hidden)]
     pub fn key_warning(&self) -> Option<&str> {
         self.key_warning.as_deref()
     }

@@ -31,8 +31,7 @@ impl Store {
     /// For the agent: waits until one live member that `is_peer` accepts has this node's last
     /// message. Returns false once there is no such member. The caller bounds the wait. Cancel
     /// safe.
-    #[doc(hidden)]
-    pub async fn confirm_message(&self, is_peer: impl Fn(&Member) -> bool) -> bool {
+    pub(crate) async fn confirm_message(&self, is_peer: impl Fn(&Member) -> bool) -> bool {
         let revision = self.lock().message_revision();
         let mut ask_at = Instant::now();
         let mut pause = LOOK_INTERVAL;

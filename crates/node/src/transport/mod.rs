@@ -14,8 +14,7 @@
 pub(crate) mod cause;
 pub(crate) mod connection;
 mod inbox;
-#[doc(hidden)]
-pub mod lookup;
+pub(crate) mod lookup;
 pub(crate) mod meter;
 mod port_probe;
 mod sockets;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headcount::internal::StoreInternals;
 use headcount::testing::Cluster;
 use headcount::view::View;
 use headcount::{Builder, Node};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use headcount::Node;
-use headcount::inspector::Inspector;
+use headcount::internal::inspector::Inspector;
 use headcount::testing::Cluster;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ async fn a_future_is_send_and_sync_and_does_nothing_until_it_is_polled() {
     drop_unpolled(node.view_of("n1"));
     drop_unpolled(node.catching_up());
     drop_unpolled(node.store().refresh(SECOND));
-    drop_unpolled(headcount::lookup::lookup("localhost:1"));
+    drop_unpolled(headcount::internal::lookup("localhost:1"));
     drop_unpolled(Inspector::new(&Node::builder("test")));
     tokio::time::sleep(SECOND * 5).await;
 

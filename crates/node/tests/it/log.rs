@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use headcount::config::Detector;
 use headcount::discovery::SeedFile;
+use headcount::internal::BuilderInternals;
 use headcount::keys::{Key, KeyList, Ticket};
 use headcount::testing::{Cluster, Network};
 use headcount::{Builder, Node, Problem};

@@ -1,6 +1,6 @@
 //! A header of HTTP checks.
 
-use headcount::text;
+use headcount::internal::text;
 use hyper::header::{CONTENT_LENGTH, HeaderName, HeaderValue, TRANSFER_ENCODING};
 
 /// `Debug` does not show the value.

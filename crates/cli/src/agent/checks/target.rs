@@ -4,7 +4,7 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use headcount::text;
+use headcount::internal::text;
 use hyper::Uri;
 use percent_encoding::percent_decode_str;
 
@@ -78,7 +78,7 @@ impl Target {
             authorization: credentials.map(basic_authorization),
         });
         let address = format!("{}:{port}", authority.host());
-        match headcount::text::ambiguity(&address) {
+        match headcount::internal::text::ambiguity(&address) {
             Some(problem) => Err(format!("has an address that {problem}")),
             None => Ok(Target { address, http }),
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
+use headcount::internal::ViewInternals;
 use headcount::view::{MemberView, View};
 use headcount::{Event, Events, Node};
 use headcount_lead::{Leader, LeaderChanges};

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use futures_util::FutureExt;
+use headcount::internal::MapInternals;
 use headcount::store::{Key, SharedMap};
 use tokio::sync::watch;
 use tokio::task::yield_now;

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::error::Error as _;
 
 use clap::{ArgAction, Args as _, Command, FromArgMatches as _};
+use headcount::internal::text;
 use tracing_subscriber::filter::Targets;
-
-use headcount::text;
 
 use crate::agent::log;
 use crate::agent::options::Args;

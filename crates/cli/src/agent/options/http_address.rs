@@ -1,7 +1,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use headcount::text;
+use headcount::internal::text;
 
 use crate::api::DEFAULT_HTTP;
 use crate::input;

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use headcount::internal::BuilderInternals;
 use headcount::{Node, NodeError};
 
 use crate::agent::options::{Configuration, Options};

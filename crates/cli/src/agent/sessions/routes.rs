@@ -8,6 +8,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use headcount::internal::SESSION_TAG;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
@@ -15,7 +16,6 @@ use utoipa_axum::routes;
 use super::{SessionInfo, Sessions, Settings};
 use crate::agent::handlers::document::Routes;
 use crate::agent::handlers::error::{Refusal, object};
-use crate::api::SESSION_TAG;
 use crate::api::change::LeaveAnswer;
 use crate::input;
 

@@ -172,7 +172,7 @@ impl Views {
                 words.extend(disputed_tags.into_iter().map(|(key, value)| {
                     value.map_or(format!("no {key}"), |value| format!("{key}={value}"))
                 }));
-                (state, headcount::text::escape_controls(&words.join(", ")))
+                (state, headcount::internal::text::escape_controls(&words.join(", ")))
             }
         }
     }

@@ -14,9 +14,7 @@ use encoding_rs::UTF_8;
 pub(crate) use address::join;
 pub use address::{Address, DEFAULT_BIND, DEFAULT_PORT, host_port, with_defaults};
 pub use advertised::{Advertised, Network};
-#[doc(hidden)]
 pub use ambiguous::ambiguity;
-#[doc(hidden)]
 pub use redact::{redact, spare};
 
 /// Reads a text file of at most `bytes_max` bytes. Accepts UTF-8, and UTF-16 with its byte-order
@@ -72,7 +70,6 @@ pub fn read_toml(path: &Path, bytes_max: u64) -> io::Result<String> {
 }
 
 /// Like [`read_toml`], from an open file.
-#[doc(hidden)]
 pub fn decode_toml(source: impl Read, bytes_max: u64) -> io::Result<String> {
     let text = decode(source, bytes_max)?;
     // After three quotes, any line may be part of a string.
@@ -100,7 +97,6 @@ pub fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A name as one word of a command that a message suggests.
-#[doc(hidden)]
 pub fn shell_word(name: &str) -> String {
     match name.chars().all(|c| c.is_alphanumeric() || "-_.:/@+,".contains(c)) {
         true => name.to_owned(),
@@ -109,13 +105,11 @@ pub fn shell_word(name: &str) -> String {
 }
 
 /// A name as the last argument of a command that a message suggests. It cannot be taken for a flag.
-#[doc(hidden)]
 pub fn shell_operand(name: &str) -> String {
     format!("{}{}", if name.starts_with('-') { "-- " } else { "" }, shell_word(name))
 }
 
 /// A text that a terminal shows as it is, instead of obeying it.
-#[doc(hidden)]
 pub fn escape_controls(text: &str) -> String {
     escape_controls_except(text, &[])
 }

@@ -35,7 +35,6 @@ static SPARED: Mutex<BTreeSet<Box<str>>> = Mutex::new(BTreeSet::new());
 
 /// Declares that a text has no misplaced key: it is a member's name, or what a user's hook has
 /// printed. A ticket is never spared, because nothing else has its form.
-#[doc(hidden)]
 pub fn spare(text: &str) {
     for word in secrets(text).filter(|word| !text[word.start..].starts_with(TICKET_PREFIX)) {
         let mut spared = spared();
@@ -57,7 +56,6 @@ fn end_of(secret: &str) -> &str {
 
 /// Replaces everything that has the form of an encryption key or of a ticket, unless it was
 /// [spared](spare).
-#[doc(hidden)]
 pub fn redact(text: &str) -> Cow<'_, str> {
     let mut redacted = String::new();
     let mut copied = 0;

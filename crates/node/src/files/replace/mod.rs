@@ -1,7 +1,6 @@
 //! Replaces files so that a crash leaves the old or the new contents. All functions may block.
 //!
-//! The system's errors get no path. This module also serves the `headcount` program. It is no
-//! stable interface.
+//! The system's errors get no path.
 
 #[cfg(unix)]
 mod links;

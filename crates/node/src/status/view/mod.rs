@@ -272,18 +272,16 @@ impl View {
 
     /// The view without the members that failed longer ago and have no record any more, and without
     /// their problems.
-    #[doc(hidden)]
-    pub fn recent(node: &Node, failed_within: Duration) -> View {
+    pub(crate) fn recent(node: &Node, failed_within: Duration) -> View {
         let reading = node.shared().read();
         View::read(node, &reading, &reading.recent_listing(failed_within), |_| true)
     }
 
     /// As [`View::recent`], but the members come separately, and each is made when it is read.
-    #[doc(hidden)]
-    pub fn with_lazy_members(
+    pub(crate) fn with_lazy_members(
         node: &Node,
         failed_within: Duration,
-    ) -> (View, impl Iterator<Item = MemberView> + Send + use<>) {
+    ) -> (View, Box<dyn Iterator<Item = MemberView> + Send>) {
         let reading = node.shared().read();
         let (listing, now) = (reading.recent_listing(failed_within), reading.now());
         let view = View::read(node, &reading, &listing, |_| false);
@@ -292,7 +290,7 @@ impl View {
         let members = names.into_iter().filter_map(move |name| {
             Some(MemberView::new(listing.get(name.as_str())?, &Names::listed(&listing), now))
         });
-        (view, members)
+        (view, Box::new(members))
     }
 
     /// The status of `node` in one reading, with only some members of the listing.

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use headcount::internal::scores;
 use headcount::member::MemberId;
-use headcount::ownership::scores;
 use headcount::{Doubt, Serving};
 use tokio::time::{Instant, sleep, timeout};
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headcount::Node;
+use headcount::internal::StoreInternals;
 use headcount::ownership::Jobs;
 use headcount::store::SharedMap;
 use headcount::testing::Cluster;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headcount::internal::NodeInternals;
 use headcount::store::Batch;
 use headcount::testing::Cluster;
 use headcount::{Node, Serving};

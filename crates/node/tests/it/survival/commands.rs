@@ -4,9 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use headcount::Node;
 use headcount::config::Detector;
+use headcount::internal::{ForgetOutcome, NodeInternals};
 use headcount::testing::Cluster;
-use headcount::{ForgetOutcome, Node};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use headcount::internal::{NodeInternals, StoreInternals};
 use headcount::store::SharedMap;
 use headcount::testing::Cluster;
 use rand::rngs::Xoshiro256PlusPlus;

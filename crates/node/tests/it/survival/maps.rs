@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount::Node;
+use headcount::internal::NodeInternals;
 use headcount::testing::{Cluster, Network};
 use tokio::time::{Instant, sleep};
 use tracing::Level;

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use headcount::Node;
 use headcount::config::Detector;
+use headcount::internal::NodeInternals;
 use headcount::testing::Cluster;
 use serde_json::{Value, json};
 use tokio::time::sleep;

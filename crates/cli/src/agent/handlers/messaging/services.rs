@@ -12,6 +12,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::StreamExt;
 use futures_util::stream::{iter, unfold};
+use headcount::internal::NodeInternals;
 use headcount::{Call, Node};
 use serde::Deserialize;
 use tokio::sync::{mpsc, oneshot};

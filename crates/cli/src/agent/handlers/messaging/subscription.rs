@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use headcount::internal::StoreInternals;
 use headcount::store::{Changes, Published};
 use headcount::{Member, Members, Name, Node};
 use headcount_state::Time;

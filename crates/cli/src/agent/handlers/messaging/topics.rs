@@ -9,6 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use futures_util::stream::unfold;
+use headcount::internal::{SESSION_TAG, StoreInternals};
 use headcount::store::Error;
 use headcount::{Member, Node, Status};
 use serde::Deserialize;
@@ -21,7 +22,6 @@ use crate::agent::handlers::App;
 use crate::agent::handlers::change::parse;
 use crate::agent::handlers::document::RawBytes;
 use crate::agent::handlers::error::Refusal;
-use crate::api::SESSION_TAG;
 use crate::api::error::Code;
 use crate::api::messaging::{self, PublishAnswer, TopicEvent};
 

@@ -80,7 +80,7 @@ async function openWithView(t, members, { path = "/", ...options } = {}) {
     await options.prepare?.(page);
   };
   const page = await open(t, url + path, { ...options, prepare });
-  return { page, server, url };
+  return { page, server };
 }
 
 /** Advances the page's clock in small steps until `read` gives this value. */
@@ -253,18 +253,11 @@ test("a double click acts once", async (t) => {
 });
 
 test("suggested commands name the agent", async (t) => {
-  const { page, server, url } = await openWithView(t, []);
-  const flag = `--agent ${new URL(url).host}`;
-  const commands = {
-    "headcount forget b": `headcount forget b ${flag}`,
-    "headcount forget -- -b": `headcount forget ${flag} -- -b`,
-    "headcount forget 'b -- c'": `headcount forget 'b -- c' ${flag}`,
-    "headcount forget b --node h:1": "headcount forget b --node h:1",
-    "headcount doctor": "headcount doctor",
-  };
-  server.view.problems = Object.keys(commands).map((command) => ({ text: `run \`${command}\`` }));
-  await page.reload();
-  await becomes(() => page.locator("#problems code").allTextContents(), Object.values(commands));
+  const { url } = await agent(t, "a");
+  await fetch(`${url}/v1/serving`, { method: "PUT", body: JSON.stringify({ serving: "draining" }) });
+  const page = await open(t, url);
+  const command = `headcount undrain --agent ${new URL(url).host}`;
+  await becomes(() => page.locator("#problems code").allTextContents(), [command]);
 });
 
 test("a drawer that covers the verdict says that the node does not answer", async (t) => {

@@ -2,7 +2,6 @@
 
 import { TONES, past } from "./events.js";
 import { areOutdated, member, set, state } from "./store.js";
-import { withAgentFlag } from "./words.js";
 
 /** Longest interval between two requests for the view, which also prove that the agent answers. */
 const VIEW_EVERY = 4_000;
@@ -36,7 +35,9 @@ let source = null;
 let gapStart = null;
 
 async function get(path, timeout) {
-  const answer = await fetch(base + path, { signal: AbortSignal.timeout(timeout), cache: "no-store" });
+  // The agent puts this address into the commands that it suggests. A proxy may change the header `Host`.
+  const headers = { "headcount-page-address": `${location.hostname}:${location.port || 80}` };
+  const answer = await fetch(base + path, { signal: AbortSignal.timeout(timeout), cache: "no-store", headers });
   const body = await answer.json();
   if (!answer.ok) throw new Error(body.error?.message ?? `the agent answered ${answer.status}`);
   return body;
@@ -64,7 +65,6 @@ function receive(view) {
     member.start = startOf(member, before.get(member.name), now);
   }
   view.members.sort(inOrder);
-  for (const problem of view.problems) problem.text = withAgentFlag(problem.text);
   if (shownBase !== base) gapStart = 0;
   const events =
     gapStart === null

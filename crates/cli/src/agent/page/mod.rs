@@ -9,8 +9,11 @@ use std::time::Duration;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
+use axum::http::HeaderMap;
 use axum::routing::get;
 use axum::{Json, Router};
+use headcount::internal::Reader;
+use headcount::internal::text::shell_word;
 
 use crate::agent::handlers::App;
 use crate::api::groups::GroupView;
@@ -63,10 +66,20 @@ const LOCAL_HEAD: &str = r#"<link rel="stylesheet" href="/page/local.css">
 
 /// The page at `/`, its files, and the view that it shows.
 pub(crate) fn routes(app: Arc<App>) -> Router {
-    let view = get(async move || {
-        Json(PageView::new(app.fresh_view(Duration::MAX).await, &GroupView::all(&app.node)))
+    let view = get(async move |headers: HeaderMap| {
+        let mut view = app.fresh_view(Duration::MAX).await;
+        let flags = agent_flag(&headers).unwrap_or_default();
+        view.problems.iter_mut().for_each(|problem| Reader::Agent(&flags).adapt(problem));
+        Json(PageView::new(view, &GroupView::all(&app.node)))
     });
     files().route("/page/view", view)
+}
+
+/// The flag that makes a command reach this agent as the page does. `None` for the default address.
+fn agent_flag(headers: &HeaderMap) -> Option<String> {
+    let address = headers.get("headcount-page-address")?.to_str().ok()?;
+    let is_default = ["127.0.0.1:7947", "localhost:7947"].contains(&address);
+    (!is_default).then(|| format!(" --agent {}", shell_word(address)))
 }
 
 /// The page at `/`, and its files.

@@ -98,24 +98,6 @@ export function sentence(text) {
   return parts.map((part, index) => (index % 2 ? h("code", null, part) : part));
 }
 
-/** The suggested commands that take `--agent`, as in `client/suggestions.rs`. */
-const AGENT_COMMANDS =
-  "evict explain forget health leaders members report resume rtt set unban undrain view".split(" ");
-
-/** Makes the commands that `text` suggests reach the agent that serves this page. */
-export function withAgentFlag(/** @type {string} */ text) {
-  const address = `${location.hostname}:${location.port || 80}`;
-  if (["127.0.0.1:7947", "localhost:7947"].includes(address)) return text;
-  // A name in single quotes can contain spaces and backquotes.
-  return text.replace(/`(headcount (?:'[^']*'|\\.|[^`'\\])*)`/g, (whole, command) => {
-    const words = command.match(/(?:'[^']*'|\\.|[^ ])+/g);
-    const end = words.includes("--") ? words.indexOf("--") : words.length;
-    if (!AGENT_COMMANDS.includes(words[1]) || words.slice(0, end).includes("--node")) return whole;
-    words.splice(end, 0, "--agent", address.startsWith("[") ? `'${address}'` : address);
-    return `\`${words.join(" ")}\``;
-  });
-}
-
 /** How long a member has had its status. The page keeps the text up to date. */
 export function since({ start }) {
   return h(

@@ -5,9 +5,6 @@ Exits with 1 unless, in the second minute after the outage, no member fails, all
 under twice the idle rate. Needs root, iproute2 and nftables. Everything runs in new network namespaces.
 """
 
-# docs/measurements/networks.md has the results. For that table, Serf ran once or twice per row. All clusters were
-# encrypted, and several shared two busy cores. The rows without a queue have `--queue-ms 0`.
-
 import argparse
 import base64
 import json

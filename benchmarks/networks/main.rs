@@ -12,11 +12,9 @@
 //! - Joining is not measured. Each Serf agent is given the addresses of all earlier ones, and the
 //!   load-balanced seed always leads to the first host.
 //!
-//! `docs/measurements/networks.md` has the results, with Debian 12's package of Serf on a lightly
-//! loaded machine. Neither product reported a live member as failed. Three rounds show the usual
-//! time, not the worst. Headcount's detection time counts from the member's last ack, which comes
-//! up to a second before the power-off. A difference of one or two seconds between the products
-//! reflects their defaults, which can be tuned.
+//! Three rounds show the usual time, not the worst. Headcount's detection time counts from the
+//! member's last ack, which comes up to a second before the power-off. A difference of one or two
+//! seconds between the products reflects their defaults, which can be tuned.
 
 #[cfg(target_os = "linux")]
 mod comparison;

@@ -1,4 +1,4 @@
-"""Prints the table of docs/measurements/python.md. Takes the folder with the wheels of both libraries.
+"""Compares the Python package with kinship. Takes the folder with the wheels of both libraries.
 
 Each node is a process on loopback, with encryption and default settings (`Config.lan` for kinship).
 Run the benchmark on an idle machine.

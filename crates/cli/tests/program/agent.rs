@@ -35,7 +35,7 @@ fn pairs(expected: [(&str, &str); 3]) -> Vec<(String, String)> {
 fn agents_that_join_through_different_seeds_list_the_same_members() {
     let agents = cluster();
     let mut views: Vec<Value> = agents.iter().map(Agent::view).collect();
-    let mut fields = [&VIEW_FIELDS[..], &["vitals"]].concat();
+    let mut fields = [&VIEW_FIELDS[..], &["condition", "release", "vitals"]].concat();
     fields.sort_unstable();
     assert_eq!(keys(&views[0]), fields);
     // Each node heard of a member at a moment of its own.

@@ -249,6 +249,6 @@ async fn the_log_of_an_embedded_node_suggests_commands_that_reach_it() {
         let lines = lines.await;
         let text =
             lines.iter().find(|line| line["problem"] == "alone").unwrap()["message"].to_string();
-        assert_eq!(text.contains(" --node 127.0.0.1:7946 "), !is_agent, "{text}");
+        assert_eq!(text.contains(" --node 127.0.0.1:7946`"), !is_agent, "{text}");
     }
 }

@@ -6,10 +6,10 @@ pub(crate) mod view;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use axum::http::HeaderMap;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::HeaderMap;
 use axum::routing::get;
 use axum::{Json, Router};
 use headcount::internal::Reader;

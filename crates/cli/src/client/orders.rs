@@ -22,8 +22,11 @@ impl Source {
             Source::Agent(agent) => agent.get("/v1/view").await,
             Source::Node(node) => {
                 let mut view = node.inspect().await?.view;
-                if let Done::Absent(peers) = node.order(&Order::ListAbsent).await? {
-                    view.absent_peers = peers;
+                match node.order(&Order::ListAbsent).await {
+                    Ok(Done::Absent(peers)) => view.absent_peers = peers,
+                    // A node that takes no orders is an error only if there is something to forget.
+                    Ok(_) | Err(Failure::Input(_)) => {}
+                    Err(failure) => return Err(failure),
                 }
                 Ok(view)
             }

@@ -161,13 +161,13 @@ fn shown(view: &View) -> Vec<&str> {
     shown.into_iter().take(MEMBERS_MAX).map(|(_, name)| name).collect()
 }
 
-/// The members that the holder of `answer` cannot reach. An answer to an agent omits this, but
-/// gossip has some of them.
 fn own_document(view: &View) -> RemoteDocument {
     let View { node, joined, view_id, members, contacts, .. } = view.clone();
     RemoteDocument { node, joined, view_id, members, contacts, ..RemoteDocument::default() }
 }
 
+/// The members that the holder of `answer` cannot reach. An answer to an agent omits this, but
+/// gossip has some of them.
 fn unreachable_from<'a>(answer: &'a RemoteDocument, view: &'a View) -> BTreeSet<&'a str> {
     let reported = view.members.iter().filter(|member| match answer.node == view.node {
         true => is_unreachable(member, view),

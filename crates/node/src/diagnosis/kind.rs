@@ -111,5 +111,6 @@ kinds! {
         UnheardSeed => "unheard_seed",
         StaleTicket => "stale_ticket",
         VoterLeft => "voter_left",
+        DoubtfulFile => "doubtful_file",
     }
 }

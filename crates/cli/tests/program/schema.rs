@@ -37,9 +37,12 @@ fn unknown_keys(path: &str, value: &Value, schemas: &[&Value], document: &Value)
 #[test]
 fn every_key_of_every_answer_is_in_the_openapi_document() {
     let folder = tempfile::tempdir().unwrap();
-    let state = folder.path().join("state").display().to_string();
+    let [state, log, socket] =
+        ["state", "log", "socket"].map(|name| folder.path().join(name).display().to_string());
     let check = ["--check", "tcp://127.0.0.1:1"];
-    let a = Agent::start("a", &["--voter", "a", "--state-file", &state]);
+    // Only the socket takes events.
+    let flags = ["--arbiter", &log, "--state", &state, "--socket", &socket, "--http", "off"];
+    let a = Agent::start("a", &[&flags[..], &["--voter", "a"]].concat());
     let _b = Agent::start("b", &[["--seed", &a.gossip], ["--voter", "a"], check].concat());
     let c = Agent::start("c", &["--seed", &a.gossip, "--voter", "a"]);
     eventually("all have joined", || a.members().len() == 3);
@@ -47,13 +50,13 @@ fn every_key_of_every_answer_is_in_the_openapi_document() {
     eventually("c has failed", || a.get("/v1/failures") != json!([]));
 
     let mut token = Value::Null;
-    let claim = json!({"lease_ms": 60_000});
+    let claim = json!({"term": 1, "lease_ms": 60_000});
     eventually("a leads", || {
         let (_, answer) = a.send("POST", "/v1/leaders/db/claim", &claim.to_string());
         token = serde_json::from_str::<Value>(&answer).unwrap()["token"].take();
         token.is_u64()
     });
-    eventually("the group has a warning", || a.get("/v1/health")["findings"].is_array());
+    eventually("the group has a warning", || a.get("/v1/health")["warnings"][0].is_string());
     a.send("PUT", "/v1/state/key", "value");
     a.send("PUT", "/v1/maps/map/key", "value");
 
@@ -64,7 +67,7 @@ fn every_key_of_every_answer_is_in_the_openapi_document() {
         ("put", "/v1/parameters", json!({"detection_time": "3s"})),
         ("put", "/v1/serving", json!({"serving": "serving"})),
         ("post", "/v1/join", json!({"seeds": [a.gossip]})),
-        ("post", "/v1/evict", json!({"name": "d", "duration": "1h", "reason": "a test"})),
+        ("post", "/v1/evict", json!({"name": "d", "for": "1h", "reason": "a test"})),
         ("post", "/v1/topics/{topic}", json!("a message")),
         ("post", "/v1/leaders/{group}/claim", claim),
     ];
@@ -92,7 +95,7 @@ fn every_key_of_every_answer_is_in_the_openapi_document() {
     let reads = not_asked.iter().filter(|(method, _)| *method == "get");
     let reads = Vec::from_iter(reads.map(|(method, path)| (*method, *path, Value::Null)));
 
-    let mut unknown = BTreeSet::new();
+    let (mut unknown, mut refused) = (BTreeSet::new(), Vec::new());
     for (method, path, body) in changes.into_iter().chain(reads).chain(endings) {
         not_asked.remove(&(method, path));
         let names = [
@@ -112,7 +115,7 @@ fn every_key_of_every_answer_is_in_the_openapi_document() {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (status, answer) = a.send(&method.to_uppercase(), &(target + query), &body);
         let may_fail = body.contains("an error") || path.ends_with("/resign");
-        assert!(status < 300 || may_fail, "{method} {path}: {status} {answer}");
+        refused.extend((status >= 300 && !may_fail).then(|| format!("{method} {path}: {answer}")));
 
         let responses = &document["paths"][path][method]["responses"];
         let response = responses.get(status.to_string()).unwrap_or(&responses["default"]);
@@ -120,6 +123,5 @@ fn every_key_of_every_answer_is_in_the_openapi_document() {
         let answer = serde_json::from_str(&answer).unwrap();
         unknown.extend(unknown_keys(&format!("{method} {path} "), &answer, &[schema], &document));
     }
-    assert_eq!(unknown, BTreeSet::new());
-    assert_eq!(not_asked, BTreeSet::new());
+    assert_eq!((unknown, refused, not_asked), Default::default());
 }

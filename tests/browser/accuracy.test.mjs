@@ -257,7 +257,7 @@ test("suggested commands name the agent", async (t) => {
   await fetch(`${url}/v1/serving`, { method: "PUT", body: JSON.stringify({ serving: "draining" }) });
   const page = await open(t, url);
   const command = `headcount undrain --agent ${new URL(url).host}`;
-  await becomes(() => page.locator("#problems code").allTextContents(), [command]);
+  await becomes(() => page.locator("#problems code", { hasText: "undrain" }).allTextContents(), [command]);
 });
 
 test("a drawer that covers the verdict says that the node does not answer", async (t) => {

@@ -2,7 +2,8 @@
 
 use headcount::view::VotersView;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema, Type};
+use utoipa::{PartialSchema, ToSchema};
 
 /// Whether an agent has caught up since its start.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -20,7 +21,17 @@ pub(crate) struct ReleaseView {
     pub(crate) release: Option<String>,
     /// Absent unless the member has voters or an expected size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(schema_with = voters_schema)]
     pub(crate) voters: Option<VotersView>,
+}
+
+/// An object or null, because a reference would change the field's type in generated clients.
+fn voters_schema() -> RefOr<Schema> {
+    let mut schema = VotersView::schema();
+    if let RefOr::T(Schema::Object(object)) = &mut schema {
+        object.schema_type = [Type::Object, Type::Null].into_iter().collect();
+    }
+    schema
 }
 
 impl ReleaseView {

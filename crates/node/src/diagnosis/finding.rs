@@ -81,7 +81,7 @@ impl PartialEq for Problem {
 }
 
 impl Problem {
-    /// All values of `kind` that a node or `headcount agent` can report.
+    /// The kinds of all problems that a node or `headcount agent` can report. Notes have other kinds.
     ///
     /// `docs/operations.md` says what each kind means. The exact conditions of some kinds are:
     ///

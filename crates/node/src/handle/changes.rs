@@ -117,6 +117,8 @@ impl Node {
     /// peer from a [state file](crate::Builder::state_file) is a seed until it is forgotten through
     /// the node that has the file, or until that node's next start. Waits as [`Node::evict`] does.
     ///
+    /// A member that has left may still be taken back for five minutes. To prevent that, evict it.
+    ///
     /// # Errors
     /// [`NodeError::Name`] or [`NodeError::Stopped`].
     pub async fn forget(&self, names: &[impl AsRef<str>]) -> Result<Vec<Name>, NodeError> {

@@ -65,7 +65,7 @@ use crate::store::Store;
 /// | [`Node::leave`] | are awaited until the deadline | go on | expire | are sent first | go on |
 /// | its eviction | go on | go on | expire | are ignored during the ban | go on |
 /// | it is declared failed | go on | calls to it end | are renewed if it reaches the voters | are sent when it returns | go on |
-/// | [`Node::shutdown`] | are cancelled | end | expire | are lost | end |
+/// | [`Node::shutdown`] | are cancelled | end | expire | are lost, except saved maps | end |
 ///
 /// - A call that ends in this way may have run, if it was sent. Later calls to a failed member keep
 ///   their deadlines.
@@ -373,9 +373,9 @@ impl Node {
     /// for the cluster's data. A host name that has not resolved by then is not tried.
     ///
     /// The node does not keep these addresses as seeds. If the member at such an address leaves,
-    /// and restarts without seeds or a state file, the two nodes stay separate clusters until you
-    /// call this method again. To prevent that, pass the address to the builder as a seed: the node
-    /// retries those seeds forever, without a call of this method.
+    /// and restarts without seeds or a state file, it is taken back only within five minutes, and
+    /// only while no configured seed is live. Otherwise call this method again, or pass the address
+    /// to the builder as a seed, which the node retries forever.
     pub async fn join<S: ToString>(
         &self,
         seeds: impl IntoIterator<Item = S>,

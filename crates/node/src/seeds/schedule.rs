@@ -42,8 +42,8 @@ impl Schedule {
         Schedule { interval_max, ..self }
     }
 
-    /// Lets each call take up to `timeout`. The node starts without waiting for the first call, so
-    /// it chooses its advertised address without these seeds.
+    /// Lets each call take up to `timeout`. The node starts without waiting for the first call. If it
+    /// advertises the default route's address, it moves to the seeds' network before it joins.
     pub fn in_background(self, timeout: Duration) -> Schedule {
         Schedule { background_timeout: Some(timeout), ..self }
     }

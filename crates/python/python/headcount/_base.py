@@ -88,7 +88,7 @@ class BaseNode:
             gossip: What this node sends to its peers: changed records, or its whole member table in every period.
                 Members with different modes form one cluster.
             fanout: The number of random peers in each gossip round: 1 to 64, default 3.
-            detection_time: Seconds of silence after which a member fails: 1 to 60, default 5. The same on all.
+            detection_time: Seconds of silence after which a member fails: 0.8 to 150, default 5. The same on all.
             missing_ttl: Seconds for which a failed member lowers the cluster's health. Default: a day. Use about 60
                 on all nodes if crashed workers are replaced under new names.
             voters: The members whose majority counts for `quorum` and `lead`. The same on all. A list, or one

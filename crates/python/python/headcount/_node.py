@@ -149,8 +149,8 @@ class Node(BaseNode):
         """Answer the calls of a service in the running event loop, until the node stops or the name is served anew.
 
         The handler is a coroutine function or a quick plain one. Each call runs in a task, which is cancelled when
-        its answer cannot be sent any more: after twice the detection time. An exception reaches the caller as
-        `ServiceError`.
+        its answer cannot be sent any more: after ten protocol periods, but at least 5 s; 10 s by default. An exception
+        reaches the caller as `ServiceError`.
         """
         loop = asyncio.get_running_loop()
         calls = self._requests(service, handler)

@@ -172,7 +172,8 @@ class Node(BaseNode):
     def serve(self, service: str, handler: Callable[[Call], Data | None], *, threads: int = 4) -> None:
         """Answer the calls of a service on daemon threads, until the node stops or the name is served anew.
 
-        The answer must come within twice the detection time. An exception reaches the caller as `ServiceError`.
+        The answer must come within ten protocol periods, but has at least 5 s; 10 s by default. An exception reaches
+        the caller as `ServiceError`.
         A handler keeps its thread while it waits for a call, so it should call a different service than its own.
         """
         if threads < 1:

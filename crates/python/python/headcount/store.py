@@ -202,7 +202,7 @@ class Store(_BaseStore[AsyncSharedMap]):
     _map_type = AsyncSharedMap
 
     async def complete(self) -> None:
-        """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""
+        """Wait until this node has its peers' keys and shared maps. In a new cluster that takes up to ten seconds."""
         await result(self._native.complete())
 
     async def spread(self, revision: int, *, timeout: float = 5.0) -> list[str]:
@@ -216,7 +216,7 @@ class BlockingStore(_BaseStore[BlockingSharedMap]):
     _map_type = BlockingSharedMap
 
     def complete(self, *, timeout: float | None = None) -> None:
-        """Wait until this node has the keys that its peers have. In a new cluster that takes ten seconds."""
+        """Wait until this node has its peers' keys and shared maps. In a new cluster that takes up to ten seconds."""
         result_blocking(self._native.complete(), timeout)
 
     def spread(self, revision: int, *, timeout: float = 5.0) -> list[str]:

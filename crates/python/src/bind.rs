@@ -9,8 +9,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use headcount::internal::{BuilderInternals, lookup, OpenedNode};
 use futures_util::future::join_all;
+use headcount::internal::{BuilderInternals, OpenedNode, lookup};
 use headcount::{Node, NodeError};
 use pyo3::PyResult;
 use tokio::time::timeout;

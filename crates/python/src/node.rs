@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use headcount::internal::{NodeInternals, ForgetOutcome};
 use futures_util::{StreamExt, stream};
 use headcount::Doubt;
 use headcount::NodeError;
+use headcount::internal::{ForgetOutcome, NodeInternals};
 use headcount::member::Tags;
 use headcount::ownership::OwnershipChanges;
 use headcount_arbiter::Elections;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use headcount::config::GossipMode;
-use headcount::keys::Ticket;
 use headcount::internal::text::host_port;
+use headcount::keys::Ticket;
 use headcount::{Builder, Serving};
 use pyo3::prelude::*;
 

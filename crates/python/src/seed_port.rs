@@ -13,8 +13,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use headcount::internal::{NodeInternals};
 use headcount::Node;
+use headcount::internal::NodeInternals;
 use headcount::transport::{Transport, Udp};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpStream, UdpSocket};

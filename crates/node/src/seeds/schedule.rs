@@ -5,8 +5,8 @@ use std::time::Duration;
 /// Shorter intervals would keep a thread busy.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// When a node calls [`Discovery::find`](super::Discovery::find), and how long it waits for the
-/// answer.
+/// When a node calls [`Discovery::find`](crate::discovery::Discovery::find), and how long it
+/// waits for the answer.
 ///
 /// By default, the node calls at startup and then at its reconnect interval, every few seconds.
 /// Each call may take 5 s, and [`Builder::start`](crate::Builder::start) waits for the first.

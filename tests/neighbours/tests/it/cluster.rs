@@ -2,10 +2,10 @@
 
 use std::{env, fs, process::Stdio, time::Duration};
 
-use headcount::internal::{inspector::Inspector};
 use anyhow::{Context, Result, ensure};
+use headcount::Node;
+use headcount::internal::inspector::Inspector;
 use headcount::view::{ReportView, View};
-use headcount::{Node};
 use headcount_arbiter::{Elections, Voters};
 use headcount_lead::ledger::{Keeper, Order};
 use headcount_tower::{ServingMembers, at_port};

@@ -1,6 +1,8 @@
 """Clusters in memory."""
 
+import itertools
 import pickle
+from unittest.mock import Mock
 
 import pytest
 
@@ -29,6 +31,19 @@ def test_a_killed_node_fails_and_can_restart():
         cluster.add("n2", tags={"version": "2"})
         cluster.agreement()
         assert [node.members["n2"].tags for node in cluster] == [{"version": "2"}] * 3
+
+
+def test_agreement_waits_for_a_join_but_not_for_more_members(monkeypatch):
+    with BlockingCluster(2, bootstrap_expect=3) as cluster:
+        assert [node.doubt for node in cluster] == ["joining"] * 2
+        cluster.add("n2")
+        cluster.agreement()
+        cluster.until(lambda: not any(node.problems() for node in cluster))
+        monkeypatch.setattr(headcount.blocking.Node, "doubt", "joining")
+        # As if the process stalled between all checks.
+        monkeypatch.setattr(headcount.testing, "time", Mock(monotonic=itertools.count(0, 10).__next__))
+        with pytest.raises(TimeoutError):
+            cluster.agreement()
 
 
 def test_mistakes_are_explained():

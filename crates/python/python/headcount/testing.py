@@ -27,13 +27,13 @@ _N = TypeVar("_N", Node, blocking.Node)
 
 _CHECK_INTERVAL_S = 0.01
 
-# A node that waits for more members stays joining, so `agreement` waits this long for joins.
-_JOIN_TIME_S = 5.0
+
+def _is_about_to_join(node: Node | blocking.Node) -> bool:
+    return node.doubt == "joining" and all(problem.kind != "too_few_members" for problem in node.problems())
 
 
 class _BaseCluster(Generic[_N]):
     _node_class: type[_N]
-    _agreed_at: float | None = None
 
     def __init__(self, size: int = 0, **options: Any) -> None:
         """Entering starts `size` nodes, "n0" and so on, and waits for `agreement`. All nodes get these options."""
@@ -93,16 +93,10 @@ class _BaseCluster(Generic[_N]):
 
     def _agrees(self) -> bool:
         expected = {node.own for node in self}
-        if any(set(node.members.live()) != expected for node in self):
-            self._agreed_at = None
-            return False
-
-        # Gossip may bring all members before a join ends, and a joining node assigns no key.
-        self._agreed_at = self._agreed_at or time.monotonic()
-        if any(node.doubt == "joining" for node in self) and time.monotonic() - self._agreed_at < _JOIN_TIME_S:
-            return False
-        self._agreed_at = None
-        return True
+        # Gossip may bring all members before a join ends, and a joining node assigns no key. A lone node may have no
+        # seed left.
+        have_joined = len(expected) == 1 or not any(map(_is_about_to_join, self))
+        return have_joined and all(set(node.members.live()) == expected for node in self)
 
     def _pauses(self, condition: Callable[[], object], timeout: float) -> Iterator[float]:
         deadline = time.monotonic() + timeout

@@ -118,3 +118,19 @@ async fn a_sole_node_saves_for_each_waiter_without_a_pause_and_fails_if_it_canno
     std::fs::remove_dir(&file).unwrap();
     assert_eq!(write(&map(&cluster, "a"), "fifth").await, (Ok(()), 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_ends_as_soon_as_the_only_peer_has_failed() {
+    let cluster = Cluster::start(2).await;
+    cluster.cut(["n0"], ["n1"]);
+    let own = map(&cluster, "n0");
+    own.put("k", "v").unwrap();
+    let has_failed = || cluster.node("n0").members().live_len() == 1;
+    let ((result, ended), failed) =
+        tokio::join!(async { (own.delivered(SECOND * 60).await, Instant::now()) }, async {
+            cluster.until(has_failed).await;
+            Instant::now()
+        });
+    assert_eq!(result, Err(DeliveryError::Alone));
+    assert!(ended - failed < SECOND / 2, "{:?}", ended - failed);
+}

@@ -204,3 +204,18 @@ async fn the_first_host_after_a_full_stop_is_ready_although_it_waits_for_its_pee
     sleep(SECOND * 10).await;
     assert!(a.is_ready_with_data() && a.doubt().is_some() && !a.store().is_synchronized());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_founder_that_gets_seeds_at_once_is_complete_only_with_their_data() {
+    let mut cluster = with_one_seed(2).await;
+    let late = add_alone(&mut cluster, "late").await;
+    cluster.cut(["late"], ["seed", "n1"]);
+    sleep(SECOND).await;
+    late.set_seeds([cluster.node("seed").address()]).await.unwrap();
+    let heal = async {
+        sleep(SECOND).await;
+        cluster.heal();
+    };
+    let complete = async { (late.store().complete().await.unwrap(), has_entry(&late)).1 };
+    assert!(tokio::join!(complete, heal).0);
+}

@@ -132,5 +132,6 @@ async fn the_wait_ends_as_soon_as_the_only_peer_has_failed() {
             Instant::now()
         });
     assert_eq!(result, Err(DeliveryError::Alone));
-    assert!(ended - failed < SECOND / 2, "{:?}", ended - failed);
+    let apart = ended.max(failed) - ended.min(failed);
+    assert!(apart < SECOND / 2, "{apart:?}");
 }

@@ -26,7 +26,6 @@ edition = "2024"
 exclude = ["packages"]
 
 [dependencies]
-headcount = "0.1"
 tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 TOML
 
@@ -40,7 +39,7 @@ for archive in "$work"/packaged/package/*.crate; do
             { echo "the package $name lacks $licence; add a symbolic link to it in the crate's folder" >&2 && exit 1; }
     done
     patches+=("$name = { path = \"$folder\" }")
-    if [[ ${1:-} == --all && $name != headcount ]]; then echo "$name = \"0.1\"" >>"$work/Cargo.toml"; fi
+    if [[ ${1:-} == --all || $name == headcount ]]; then echo "$name = \"${folder##*-}\"" >>"$work/Cargo.toml"; fi
 done
 printf '%s\n' '[patch.crates-io]' "${patches[@]}" >>"$work/Cargo.toml"
 

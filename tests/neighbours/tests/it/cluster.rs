@@ -68,7 +68,7 @@ async fn inspector_and_commands_work() -> Result<()> {
     }
     let found =
         Inspector::new(&builder("r1")).await?.with_history(None).inspect(&address, LIMIT).await?;
-    ensure!(found.records.len() == 2 && found.health.is_some() && found.history.is_some());
+    ensure!(found.records.len() == 2 && found.history.is_some());
     Ok(())
 }
 

@@ -133,10 +133,11 @@ impl Site {
     /// Starts instances together, and waits until they are ready.
     pub(super) fn start(&mut self, hosts: &[&'static str]) {
         for host in hosts {
-            let mut command = self.hosts[host].command(&self.executable);
+            // Entering a host resets the working directory, where `workers` keeps its state files.
+            let mut command = self.hosts[host].command("env");
+            command.arg("--chdir").arg(self.folder.path()).arg(&self.executable);
             // Without RESOLV_MULTI, glibc may return only a name's first address in /etc/hosts.
             command.env("HEADCOUNT_TICKET", &self.ticket).env("RESOLV_MULTI", "on");
-            command.current_dir(&self.folder);
             self.instances.insert(host, Instance::start(self.kind, command, host, ip(host)));
         }
         for host in hosts {

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
-use headcount_tests::{Agent, eventually, request};
+use headcount_tests::{Agent, HANG_TIMEOUT, eventually, request};
 use headcount_tiers::{runs, thorough};
 
 const NO_WILL: &[&str] = &["--will", "off"];
@@ -120,12 +120,16 @@ impl Clients {
             let mut stream = TcpStream::connect(&agent.http).expect("it listens");
             let get = "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n";
             stream.write_all(get.as_bytes()).expect("it reads");
+            stream.set_read_timeout(Some(HANG_TIMEOUT)).expect("a positive time");
             stream
         };
         let failures_read = Arc::new(AtomicUsize::new(0));
         let read = |stream: TcpStream| {
             let lines = BufReader::new(stream.try_clone().expect("a handle")).lines();
-            let failures = lines.map_while(Result::ok).filter(|line| line == "event: failed");
+            let mut lines = lines.map_while(Result::ok);
+            // A failure before the snapshot would not arrive as an event.
+            assert!(lines.any(|line| line == "event: snapshot"), "the agent sends no snapshot");
+            let failures = lines.filter(|line| line == "event: failed");
             let total = Arc::clone(&failures_read);
             let failures = failures.inspect(move |_| _ = total.fetch_add(1, Ordering::Relaxed));
             (stream, std::thread::spawn(move || failures.count()))

@@ -44,8 +44,8 @@ impl Scene {
             ["cut", one, other, protocol] => {
                 drop_between(net, one, other, &format!("meta l4proto {protocol}"))
             }
-            // The kernel's random numbers have no seed. A test waits for about 100 pings. They
-            // miss a loss of 30 % once in 50 million runs, but a loss of 20 % once in 400.
+            // The kernel's random numbers have no seed. At a lower loss, the 100 pings for which
+            // a test waits are sometimes too few to report the link.
             ["lose", one, other] => {
                 drop_between(net, one, other, "meta l4proto udp numgen random mod 100 < 30")
             }

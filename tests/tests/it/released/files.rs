@@ -158,6 +158,7 @@ stored! {
     files_of_0_1_10_are_read: "0.1.10", "0c", 1_798_964_632_776, 3_376_844_644_017;
     files_of_0_1_11_are_read: "0.1.11", "0f", 1_799_037_879_857, 3_376_917_890_967;
     files_of_0_1_12_are_read: "0.1.12", "57", 1_799_091_738_456, 3_376_971_749_539;
+    files_of_0_2_0_are_read: "0.2.0", "fc", 1_799_183_742_911, 3_377_063_755_139;
 }
 
 /// This file has its ban and its parameters in the `older_` fields of its facts.
@@ -178,7 +179,9 @@ fn assert_read(stored: &Stored, state: &str) {
     let is_drained = stored.release != "0.1.1";
     let detection_time_s = if stored.release == "0.1.3" { 1.0 } else { 5.0 };
     fs::copy(folder().join("files").join(state), root.path().join("r1/state")).expect("copied");
-    for file in ["history"].into_iter().chain(is_drained.then_some("state.drained")) {
+    let has_maps = !stored.release.starts_with("0.1.");
+    let optional = [is_drained.then_some("state.drained"), has_maps.then_some("state.maps")];
+    for file in ["history"].into_iter().chain(optional.into_iter().flatten()) {
         fs::copy(files.join(file), root.path().join("r1").join(file)).expect("copied");
     }
     let start = |name: &str, seeds: &[&str]| {
@@ -191,7 +194,7 @@ fn assert_read(stored: &Stored, state: &str) {
         Agent::spawn(name, command)
     };
     let r1 = start("r1", &[]);
-    let _others = ["r2", "r3"].map(|name| start(name, &[&r1.gossip]));
+    let [r2, _r3] = ["r2", "r3"].map(|name| start(name, &[&r1.gossip]));
 
     let serving = if is_drained { "draining" } else { "serving" };
     assert_eq!(r1.get("/v1/members/r1")["serving"], serving);
@@ -215,6 +218,23 @@ fn assert_read(stored: &Stored, state: &str) {
     let r4 = report["members"].as_array().expect("a list").iter().find(|it| it["name"] == "r4");
     assert_eq!(r4.map(|r4| &r4["failures"]), Some(&json!(1)), "{report}");
     assert_eq!(r1.get("/v1/keys")["keys"][0]["id"], stored.key_id);
+    if has_maps {
+        assert_maps(&r2);
+    }
+}
+
+/// Checks that the saved maps have reached an agent that had no file.
+fn assert_maps(agent: &Agent) {
+    let get = |arguments: &str| {
+        let mut command = Command::new(program());
+        command.args(["state", "get", "--agent", &agent.http]).args(arguments.split(' '));
+        command.output().expect("the program runs").stdout
+    };
+    eventually("the maps have their entries", || {
+        get("kept --map settings").trim_ascii() == b"1"
+            && get("quiet --map silences --lifetime 50years").trim_ascii() == b"ops"
+    });
+    assert_eq!(agent.get("/v1/maps/settings").as_array().map(Vec::len), Some(1));
 }
 
 /// Makes the agent the leader of the group `cache`, and returns its token.

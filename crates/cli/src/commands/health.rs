@@ -93,7 +93,9 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
     let mut view = if args.json { source.view().await? } else { source.view_for_text().await? };
     let answers = releases::ask(&source, &view, sample(&view), RELEASES_TIME).await?;
     let releases = Releases::of(&answers);
-    view.problems.extend(releases.problem());
+    if !view.problems.iter().any(|problem| ProblemKind::OldRelease.matches(problem)) {
+        view.problems.extend(releases.problem());
+    }
 
     if args.json {
         output::json(&view.problems)?;

@@ -21,13 +21,10 @@ use crate::show::terminal::Terminal;
 /// This many members are asked at a time.
 const ASKED_AT_ONCE: usize = 16;
 
-/// Stands for the releases that do not tell their number.
-const OLDER: &str = "0.1.2 or older";
-
 /// Lists of names in a sentence are at most this wide.
 const NAMES_WIDTH: usize = 40;
 
-/// The release of each member that was asked. `None`: it has not answered.
+/// The release of each member that was asked. `None`: it has not told its release.
 #[derive(Debug, Serialize)]
 pub(super) struct Releases(BTreeMap<String, Option<String>>);
 
@@ -54,10 +51,8 @@ pub(super) async fn ask<'a>(
 
 impl Releases {
     pub(super) fn of(answers: &Answers) -> Releases {
-        let release = |answer: &ReleaseView| answer.release.as_deref().unwrap_or(OLDER).to_owned();
-        let releases =
-            answers.iter().map(|(name, answer)| (name.clone(), answer.as_ref().map(release)));
-        Releases(releases.collect())
+        let release = |answer: &Option<ReleaseView>| answer.as_ref()?.release.clone();
+        Releases(answers.iter().map(|(name, answer)| (name.clone(), release(answer))).collect())
     }
 
     pub(super) fn table(&self, terminal: &Terminal) -> String {
@@ -74,8 +69,8 @@ impl Releases {
             .then(|| format!("the members run different releases: {}", parts.join("; ")))
     }
 
-    /// The problem of members that run a release before the previous one. Nodes cannot report it
-    /// themselves, because most of those releases have the protocol version of the previous one.
+    /// The problem of members that run a release before the previous one. An agent that has not been
+    /// upgraded yet does not report it.
     pub(super) fn problem(&self) -> Option<Problem> {
         let parts = self.parts(release::is_too_old);
         (!parts.is_empty()).then(|| {
@@ -116,8 +111,8 @@ mod tests {
         };
         assert_eq!(mixture([Some("0.1.3"), None, Some("0.1.3")]), None);
         assert_eq!(
-            mixture([Some("0.1.10"), None, Some(OLDER)]).as_deref(),
-            Some("the members run different releases: 0.1.2 or older on c; 0.1.10 on a")
+            mixture([Some("0.1.10"), None, Some("0.1.9")]).as_deref(),
+            Some("the members run different releases: 0.1.9 on c; 0.1.10 on a")
         );
     }
 }

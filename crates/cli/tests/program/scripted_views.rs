@@ -120,11 +120,7 @@ fn an_agent_that_lacks_a_route_is_an_error_that_asks_for_an_upgrade() {
 #[test]
 fn doctor_makes_a_release_before_the_previous_one_a_problem() {
     let view = view_of_a_pair();
-    for (release, shown) in [
-        (json!("0.1.9"), Some("0.1.9 on b")),
-        (json!(null), Some("or older on b")),
-        (json!(PREVIOUS), None),
-    ] {
+    for (release, shown) in [(json!("0.1.12"), Some("0.1.12 on b")), (json!(PREVIOUS), None)] {
         let agent = scripted_agent(json!({
             "/v1/view": view,
             "/v1/members/a/release": {"release": env!("CARGO_PKG_VERSION")},

@@ -113,7 +113,7 @@ impl Problem {
     /// - `none_serving`: every live member is `draining` or `not_serving`. A minority does not
     ///   report it while a missing server may still run.
     /// - `not_admitted`: within the last 10 s, the agent has refused a user on its HTTP port.
-    /// - `old_release`: a live member has no protocol version in common with this node.
+    /// - `old_release`: a live member runs a release that this node does not support.
     /// - `overloaded`: within the last 30 s, calls from or to this node found no room. The text
     ///   names the service.
     /// - `parameters_differ`: two clusters have merged, or this release cannot use the cluster's
@@ -216,7 +216,7 @@ impl ProblemKind {
 }
 
 impl Reader<'_> {
-    /// Rewrites `remedy` and `text` for this reader. A finding from release 0.1.12 stays as it is.
+    /// Rewrites `remedy` and `text` for this reader.
     pub fn adapt(self, finding: &mut Problem) {
         if !finding.remedy_parts.is_empty() {
             finding.set_remedy(render(&finding.remedy_parts, self));

@@ -1,7 +1,7 @@
-//! The problem of live members that have no protocol version in common with this node.
+//! The problem of live members whose release is too far from that of this node.
 //!
-//! Such a member cannot join this node, but its record can arrive in a datagram. It stays in the
-//! member list, because hiding a running member would give a key two owners.
+//! Such a member may be unable to join this node, but its record can arrive in a datagram. It stays
+//! in the member list, because hiding a running member would give a key two owners.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::diagnosis::{Problem, ProblemKind};
 const NAMED_MAX: usize = 10;
 
 pub(crate) fn concerns(member: &Member) -> bool {
-    member.is_live() && !member.has_common_protocol()
+    member.is_live() && !member.has_supported_release()
 }
 
 /// Takes time in proportion to the number of members.
@@ -38,7 +38,8 @@ pub(crate) fn of<'a>(names: impl Iterator<Item = &'a Name>) -> Option<Problem> {
         list += &format!(" and {} more", names.len() - named.len());
     }
     let message = format!(
-        "this node has no protocol version in common with {list}, so bans and parameters may differ"
+        "this node does not support the release of {list}, so bans, parameters and shared maps may \
+         differ"
     );
     Some(ProblemKind::OldRelease.public(message, release::REMEDY.as_str()))
 }
@@ -51,6 +52,6 @@ mod tests {
     fn at_most_ten_members_are_named() {
         let names = Vec::from_iter((10..40).map(|it| Name::new(&format!("m{it}")).unwrap()));
         let message = of(names.iter().rev()).unwrap().message;
-        assert!(message.contains("with m10, m11,") && message.contains("m19 and 20 more,"));
+        assert!(message.contains("of m10, m11,") && message.contains("m19 and 20 more,"));
     }
 }

@@ -1,4 +1,4 @@
-//! A live member that has no protocol version in common with this node.
+//! A live member whose release is too far from that of this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,9 @@ fn problem(node: &Node) -> Option<Problem> {
 
 #[tokio::test(start_paused = true)]
 async fn it_is_listed_and_named_and_holds_back_a_restart_until_it_is_upgraded_or_gone() {
-    for (version, is_upgraded) in [(PROTOCOL.min - 1, true), (PROTOCOL.max + 1, false)] {
+    let later = PROTOCOL.max + 1;
+    // The second range is that of release 0.1.12.
+    for (min, max, is_upgraded) in [(1, 1, true), (1, 2, true), (later, later, false)] {
         let network = Network::new(0);
         let bind = |host: u8| network.bind(([127, 2, 0, host], 7_946).into());
         let a = start("a", bind(1), None).await;
@@ -50,12 +52,12 @@ async fn it_is_listed_and_named_and_holds_back_a_restart_until_it_is_upgraded_or
         sleep(Duration::from_secs(20)).await;
 
         let mut socket = bind(3);
-        announce(&mut socket, ProtocolRange { min: version, max: version }, &a).await;
+        announce(&mut socket, ProtocolRange { min, max }, &a).await;
         // The second node knows the member only from the first.
         for node in [&a, &b] {
             assert!(node.member("old").is_some_and(|member| member.is_live()));
             let problem = problem(node).expect("it is a problem");
-            assert!(problem.message.contains("in common with old, so"), "{problem}");
+            assert!(problem.message.contains("the release of old, so"), "{problem}");
             assert_eq!(node.catching_up().await, Some(problem.text));
         }
 
@@ -73,11 +75,11 @@ async fn it_is_listed_and_named_and_holds_back_a_restart_until_it_is_upgraded_or
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_common_version_is_enough() {
+async fn a_later_release_needs_only_one_common_version() {
     let network = Network::new(0);
     let [own, mut other] = [1, 2].map(|host| network.bind(([127, 2, 0, host], 7_946).into()));
     let node = start("a", own, None).await;
-    announce(&mut other, ProtocolRange { min: 1, max: PROTOCOL.min }, &node).await;
+    announce(&mut other, ProtocolRange { min: PROTOCOL.max, max: PROTOCOL.max + 1 }, &node).await;
     assert!(node.member("old").is_some_and(|member| member.is_live()));
     assert_eq!(problem(&node), None);
 }

@@ -310,10 +310,12 @@ impl Member {
         self.attributes.keys
     }
 
-    /// Whether the member supports a protocol version that this build supports too.
+    /// Whether the member's release can share a cluster with this one. It needs a common protocol
+    /// version, and must not offer version 1, as all releases before 0.2.0 do.
     #[doc(hidden)]
-    pub fn has_common_protocol(&self) -> bool {
-        self.attributes.protocol.common(headcount_wire::PROTOCOL).is_some()
+    pub fn has_supported_release(&self) -> bool {
+        let protocol = self.attributes.protocol;
+        protocol.min > 1 && protocol.common(headcount_wire::PROTOCOL).is_some()
     }
 
     /// Whether the member has an observation that may end without an event.

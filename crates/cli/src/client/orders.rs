@@ -4,15 +4,12 @@ use std::time::Duration;
 
 use headcount::internal::ForgetOutcome;
 use headcount::internal::inspector::{Done, Order};
-use headcount::view::{HealthView, ReportView, View};
+use headcount::view::View;
 use hyper::Method;
-use hyper::body::Bytes;
 
 use crate::api::change::{Evict, Forget, ForgetPreview, Unban};
-use crate::api::error::Code;
-use crate::assessment::State;
+use crate::client::escape;
 use crate::client::source::Source;
-use crate::client::{Agent, DEADLINE, escape};
 use crate::failure::Failure;
 
 impl Source {
@@ -69,17 +66,15 @@ impl Source {
 
     /// What [`Source::forget`] would make of a name.
     pub(crate) async fn forget_outcome(&self, name: &str) -> Result<ForgetOutcome, Failure> {
-        let agent = match self {
-            Source::Agent(agent) => agent,
+        match self {
+            Source::Agent(agent) => {
+                let path = format!("/v1/forget/{}", escape(name));
+                Ok(agent.get::<ForgetPreview>(&path).await?.outcome)
+            }
             Source::Node(node) => {
                 let done = node.order(&Order::TryForget(name.to_owned())).await?;
-                return Ok(outcomes(done).pop().unwrap_or(ForgetOutcome::Unknown));
+                Ok(outcomes(done).pop().unwrap_or(ForgetOutcome::Unknown))
             }
-        };
-        let path = format!("/v1/forget/{}", escape(name));
-        match agent.request::<ForgetPreview>(Method::GET, &path, Bytes::new(), DEADLINE).await {
-            Err(error) if error.code == Some(Code::UnknownPath) => guess_outcome(agent, name).await,
-            answer => Ok(answer?.outcome),
         }
     }
 
@@ -102,20 +97,4 @@ impl Source {
 
 fn outcomes(done: Done) -> Vec<ForgetOutcome> {
     if let Done::Forgotten(outcomes) = done { outcomes } else { Vec::new() }
-}
-
-/// For an agent of 0.1.12, which tells no outcome.
-async fn guess_outcome(agent: &Agent, name: &str) -> Result<ForgetOutcome, Failure> {
-    let view: View = agent.get("/v1/view").await?;
-    let member = view.members.iter().find(|member| member.name == name);
-    if member.is_some_and(|member| State::of(member).is_live()) {
-        return Ok(ForgetOutcome::Live);
-    }
-    let report: ReportView = agent.get("/v1/report").await?;
-    let health: HealthView = agent.get("/v1/health").await?;
-    let is_known = member.is_some()
-        || view.absent_peers.contains_key(name)
-        || report.members.iter().any(|member| member.name == name)
-        || health.remembered_peers.iter().any(|peer| peer == name);
-    Ok(if is_known { ForgetOutcome::Forgotten } else { ForgetOutcome::Unknown })
 }

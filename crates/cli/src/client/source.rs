@@ -78,15 +78,6 @@ impl Source {
         }
     }
 
-    /// The sentences of the notes. Release 0.1.12 has them only in its health. Notes are no
-    /// problems, so a failed request for them counts as none.
-    pub(crate) async fn notes(&self, view: &View) -> Vec<String> {
-        if view.condition.is_some() {
-            return view.notes.iter().map(|note| note.text.clone()).collect();
-        }
-        self.view_and_health().await.map(|(_, health)| health.notes).unwrap_or_default()
-    }
-
     pub(crate) async fn bans(&self) -> Result<Vec<BanView>, Failure> {
         match self {
             Source::Agent(agent) => agent.get("/v1/bans").await,

@@ -196,7 +196,7 @@ async fn past(source: &Source, as_json: bool) -> Result<(), Failure> {
         Source::Agent(agent) => (
             match as_json {
                 true => agent.get(REPORT_PATH).await?,
-                false => agent.get_part(REPORT_PATH, &format!("last={EVENTS_MAX}")).await?,
+                false => agent.get(&format!("{REPORT_PATH}&last={EVENTS_MAX}")).await?,
             },
             agent.get("/v1/failures").await?,
             agent.get("/v1/leaders").await?,

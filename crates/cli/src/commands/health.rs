@@ -70,15 +70,10 @@ pub(crate) async fn health(args: Args) -> Result<(), Failure> {
         lines.iter().flatten().try_for_each(|line| output::line(line))?;
 
         // A warning that has lasted is among the problems.
-        let problems = &health.problems;
-        let lasting = Vec::from_iter(problems.iter().map(warning_text));
-        for (place, sent) in health.warnings.iter().enumerate() {
-            if !lasting.contains(sent) {
-                // An agent of 0.1.12 sends only the sentences.
-                let render = |it| source.for_reader(|reader| summary::warning(it, reader));
-                let warning = health.findings.get(place).map_or_else(|| sent.clone(), render);
-                output::line(&terminal.wrap(&warning, 2))?;
-            }
+        let lasting = Vec::from_iter(health.problems.iter().map(warning_text));
+        for finding in health.findings.iter().filter(|it| !lasting.contains(&warning_text(it))) {
+            let warning = source.for_reader(|reader| summary::warning(finding, reader));
+            output::line(&terminal.wrap(&warning, 2))?;
         }
     }
     if looks_healthy && !has_met_none { Ok(()) } else { Err(Failure::Reported) }
@@ -103,7 +98,8 @@ pub(crate) async fn doctor(args: Args) -> Result<(), Failure> {
         let terminal = Terminal::now();
         output::line(&problems(&view, &terminal))?;
         let differences = [releases.mixture(), voter_lists::difference(&answers)];
-        for note in source.notes(&view).await.into_iter().chain(differences.into_iter().flatten()) {
+        let notes = view.notes.iter().map(|note| note.text.clone());
+        for note in notes.chain(differences.into_iter().flatten()) {
             output::line(&terminal.wrap(&format!("note: {note}"), 2))?;
         }
     }

@@ -5,7 +5,7 @@ use headcount::Problem;
 use headcount::internal::{ProblemKind, Reader};
 use headcount::view::View;
 
-use crate::api::groups::{GroupView, warning_text};
+use crate::api::groups::GroupView;
 use crate::api::leaders::LeaderView;
 use crate::assessment::Distrust;
 use crate::client::Agent;
@@ -75,22 +75,18 @@ fn warnings(
     reader: Reader<'_>,
 ) -> Vec<String> {
     // The agent's problems are a moment older than its groups and leaders.
-    let warned = groups.iter().filter(|it| it.warning.is_some());
-    let is_shown = |problem: &Problem| match &problem.group {
-        Some(name) => {
-            warned.clone().any(|it| it.group == *name) || leaders.iter().any(|it| it.group == *name)
-        }
-        // An agent of 0.1.12 names no group.
-        None => warned.clone().any(|it| it.warning == Some(warning_text(problem))),
+    let is_shown = |problem: &Problem| {
+        problem.group.as_ref().is_some_and(|name| {
+            groups.iter().any(|it| it.group == *name && it.finding.is_some())
+                || leaders.iter().any(|it| it.group == *name)
+        })
     };
     let problems = problems
         .iter()
         .filter(|problem| PROBLEMS.iter().any(|kind| kind.matches(problem)) && !is_shown(problem));
-    let of_groups = groups.iter().filter_map(|group| {
-        group.finding.as_ref().map(|it| summary::warning(it, reader)).or(group.warning.clone())
-    });
-    let others = leaders.iter().filter_map(LeaderView::warning).chain(problems.cloned());
-    of_groups.chain(others.map(|it| summary::warning(&it, reader))).collect()
+    let of_groups = groups.iter().filter_map(|group| group.finding.clone());
+    let findings = of_groups.chain(leaders.iter().filter_map(LeaderView::warning));
+    findings.chain(problems.cloned()).map(|it| summary::warning(&it, reader)).collect()
 }
 
 fn print(

@@ -11,7 +11,6 @@ use hyper::body::Bytes;
 use hyper::{Method, Request};
 
 use crate::api::DELIVERY_DEADLINE;
-use crate::api::error::Code;
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
 use crate::client::list::Sink;
 use crate::client::stream::follow;
@@ -206,16 +205,11 @@ impl Scope {
         path: &str,
         body: Bytes,
     ) -> Result<(), Failure> {
-        if self.map.is_some() {
-            let waiting = format!("{path}wait=true");
-            let deadline = DEADLINE + DELIVERY_DEADLINE;
-            match send(agent, method.clone(), &waiting, body.clone(), deadline).await {
-                // An agent of 0.1.12 refuses `wait`.
-                Err(error) if error.code == Some(Code::InvalidRequest) => {}
-                answer => return Ok(answer.map(drop)?),
-            }
-        }
-        Ok(send(agent, method, path, body, DEADLINE).await.map(drop)?)
+        let (path, deadline) = match self.map {
+            Some(_) => (format!("{path}wait=true"), DEADLINE + DELIVERY_DEADLINE),
+            None => (path.to_owned(), DEADLINE),
+        };
+        Ok(send(agent, method, &path, body, deadline).await.map(drop)?)
     }
 
     fn lifetime(&self) -> String {

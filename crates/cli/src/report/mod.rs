@@ -52,7 +52,7 @@ pub(crate) async fn run(args: Args) -> Result<(), Failure> {
     let mut report: ReportView = match (&source, member) {
         (Source::Agent(agent), None) => agent.get("/v1/report?events=false").await?,
         (Source::Agent(agent), Some(name)) => {
-            agent.get_part("/v1/report?events=true", &format!("member={}", escape(name))).await?
+            agent.get(&format!("/v1/report?events=true&member={}", escape(name))).await?
         }
         (Source::Node(node), _) => node.history(member).await?.report,
     };

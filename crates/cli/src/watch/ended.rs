@@ -23,10 +23,7 @@ impl EndedPeers {
             true => &[Absence::Removed, Absence::Dead],
             false => &[Absence::Removed],
         };
-        // An agent of 0.1.12 does not read the members and the absent peers at the same instant.
-        EndedPeers(
-            absent_for(reasons, absent).filter(|name| !is_live(view, name)).cloned().collect(),
-        )
+        EndedPeers(absent_for(reasons, absent).cloned().collect())
     }
 
     pub(super) fn names(&self) -> &BTreeSet<String> {

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::diagnosis::{Problem, ProblemKind};
-
 /// What may make a view incomplete or out of date. Each flag has the problem of the same name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -20,18 +18,4 @@ pub struct ConditionView {
     pub cut_off: bool,
     /// The node has restarted, and no peer of its last run answers.
     pub old_peers_silent: bool,
-}
-
-impl ConditionView {
-    /// For a view from release 0.1.12, which sends no flags.
-    pub(super) fn of_problems(problems: &[Problem]) -> ConditionView {
-        let has = |kind: ProblemKind| problems.iter().any(|problem| kind.matches(problem));
-        ConditionView {
-            stalled: has(ProblemKind::Stalled),
-            isolated: has(ProblemKind::Isolated),
-            not_reached: has(ProblemKind::NotReached),
-            cut_off: has(ProblemKind::CutOff),
-            old_peers_silent: has(ProblemKind::OldPeersSilent),
-        }
-    }
 }

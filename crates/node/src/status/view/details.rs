@@ -18,8 +18,8 @@ use crate::diagnosis::{Problem, ProblemKind};
 use crate::handle::Node;
 use crate::published::remote_view;
 
-/// The JSON document in a reply to an inspector. It may only gain fields. Release 0.1.12 has the
-/// fields from `release` to `voters` beside the view, so they travel here.
+/// The JSON document in a reply to an inspector. It may only gain fields. Release 0.2.0 sends and
+/// requires the fields from `release` to `voters` beside the view, so they travel here.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Details {
     /// Lists only the members of which the node knows more than their records say.

@@ -102,7 +102,8 @@ pub struct View {
     /// What is no problem now, but will make a later operation fail. Absent if empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<Problem>,
-    /// What may make this view incomplete or out of date. Absent in a view of release 0.1.12.
+    /// What may make this view incomplete or out of date. Absent in a view that was built from a
+    /// member list alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<ConditionView>,
     /// Absent unless the node may not know its cluster.
@@ -265,9 +266,9 @@ impl View {
         View::read(node, &reading, &reading.listing(), |_| true)
     }
 
-    /// The field `condition`. For a view of release 0.1.12, it is derived from the problems.
+    /// The field `condition`. If it is absent, no flag is set.
     pub fn condition(&self) -> ConditionView {
-        self.condition.unwrap_or_else(|| ConditionView::of_problems(&self.problems))
+        self.condition.unwrap_or_default()
     }
 
     /// The view without the members that failed longer ago and have no record any more, and without

@@ -23,7 +23,7 @@ struct LogState {
     name: String,
     id: u64,
     is_empty: bool,
-    /// The ids of the voters in this log. Empty if the voter does not tell.
+    /// The ids of the voters in this log.
     admitted: BTreeSet<u64>,
 }
 
@@ -110,11 +110,11 @@ mod tests {
 
     #[test]
     fn a_learner_counts_only_if_no_log_can_have_admitted_it() {
-        let older_release = LogState { is_empty: false, ..log("a", 1, &[]) };
+        let without_voters = LogState { is_empty: false, ..log("a", 1, &[]) };
         for (first, expected) in [
             (Some(log("a", 1, &[1, 2, 3])), Some("b, c")),
             (Some(log("a", 1, &[1, 20, 3])), None),
-            (Some(older_release), None),
+            (Some(without_voters), None),
             (None, None),
         ] {
             let others = [log("b", 20, &[1, 2, 3]), log("c", 30, &[])];

@@ -79,12 +79,7 @@ pub(crate) enum Reply {
         /// The heartbeat that this voter needs for its calls and writes.
         #[serde(default)]
         needs: Option<Duration>,
-        /// Always true, and never read. Without it, a Raft leader of release 0.1.12 refuses the
-        /// cluster's first pause, value or position.
-        #[serde(default)]
-        keeps_ledgers: bool,
-        /// The ids of the voters in this voter's log. Releases up to 0.1.11 do not send them.
-        #[serde(default)]
+        /// The ids of the voters in this voter's log.
         admitted: BTreeSet<u64>,
     },
     Append(AppendEntriesResponse<u64>),

@@ -132,7 +132,6 @@ impl<N: Network> SharedState<N> {
                     id: self.id,
                     is_new: !has_log,
                     needs: Some(self.tuner.needs()),
-                    keeps_ledgers: true,
                     admitted: self.admitted_ids(),
                 },
                 Err(fatal) => stopped(&fatal),

@@ -104,15 +104,12 @@ pub(crate) struct Saved {
     name: String,
     pub(crate) generation: u64,
     /// The addresses of the peers in a file without `known`.
-    ///
-    /// This field, `epoch` and `bans` are written even if they are empty, because release 0.1.12
-    /// discards a file without them.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     peers: Vec<SocketAddr>,
     /// The epoch of `bans` and `parameters`, which are the settings in a file without `facts`.
-    #[serde(default)]
-    epoch: u32,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    epoch: Option<u32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     bans: Vec<SavedBan>,
     /// Lives of members that ended lately, so that a late claim does not bring one back.
     #[serde(default)]
@@ -143,8 +140,8 @@ pub(crate) struct Saved {
     /// Whether the node still waited for the members of a new cluster. Absent up to release 0.1.12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) forming: bool,
-    /// Whether the writer keeps the maps file up to date. Release 0.1.12 drops this field, which
-    /// shows after a rollback that the maps file is outdated.
+    /// Whether the writer keeps the maps file up to date. Otherwise that file is outdated. Absent up
+    /// to release 0.1.12.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) saves_maps: bool,
     /// Absent up to release 0.1.6.
@@ -195,9 +192,10 @@ impl Saved {
         } else {
             // An older release wrote the file, or there is none.
             self.is_of_cluster = self.generation > 0;
-            let parameters = self.parameters.map(|saved| saved.parameters(self.epoch));
+            let epoch = self.epoch.unwrap_or(0);
+            let parameters = self.parameters.map(|saved| saved.parameters(epoch));
             let bans = self.bans.iter().filter_map(SavedBan::ban).collect();
-            StoredFacts::of_settings(self.epoch, bans, parameters)
+            StoredFacts::of_settings(epoch, bans, parameters)
         };
 
         let members = self.members.as_ref().unwrap_or(&self.known).iter();
@@ -250,7 +248,7 @@ impl Saved {
         self.forming = state.is_forming;
         self.facts = Some(SavedFacts::of(state, self.is_of_cluster));
         // The facts include these settings. An old file needs them until here.
-        (self.epoch, self.parameters, self.bans) = (0, None, Vec::new());
+        (self.epoch, self.parameters, self.bans) = (None, None, Vec::new());
         self.ended =
             state.stored.ended.iter().map(|(id, life)| SavedLife::of(*id, *life)).collect();
         let replacements = state.stored.replacements.iter().map(|(id, life, successor)| {

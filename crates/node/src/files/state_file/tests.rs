@@ -122,7 +122,7 @@ async fn the_settings_and_peers_of_a_file_without_facts_are_kept_until_they_have
     assert_eq!((twins(&file()), file().get("facts")), (twins(&old), None));
 
     sleep(SAVE_INTERVAL + SECOND).await;
-    assert_eq!(twins(&file()), json!([[], 0, [], null]));
+    assert_eq!(twins(&file()), json!([null, null, null, null]));
     assert_eq!(file()["known"][0]["address"], "10.9.9.9:1");
     cluster.kill("a").await;
     let node = cluster.add("a", |it| it.state_file(&path)).await;

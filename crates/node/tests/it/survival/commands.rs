@@ -237,15 +237,16 @@ async fn simultaneous_commands_are_in_both_state_files_when_they_return() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forget_of_an_unknown_name_raises_the_epoch_by_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = prepared(0, folder.path(), &HOSTS[..2]).await;
-    let forget = async || {
+async fn a_change_spreads_at_once_after_a_peer_has_forgotten_an_unknown_name() {
+    for seed in 0..8 {
+        let folder = tempfile::tempdir().unwrap();
+        let cluster = prepared(seed, folder.path(), &HOSTS).await;
         cluster.node("a").forget(&["unknown"]).await.unwrap();
-        sleep(SECOND / 100).await;
-        let state: serde_json::Value =
-            serde_json::from_slice(&fs::read(folder.path().join("a")).unwrap()).unwrap();
-        state["facts"]["epoch"].as_u64().unwrap()
-    };
-    assert_eq!(forget().await + 1, forget().await);
+        cluster.node("b").evict("new", DAY, "").await.unwrap();
+        sleep(SECOND).await;
+        for node in cluster.nodes() {
+            let is_banned = node.bans().iter().any(|ban| ban.name.as_str() == "new");
+            assert!(is_banned, "{} with the seed {seed}", node.name());
+        }
+    }
 }

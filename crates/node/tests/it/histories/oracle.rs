@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use headcount::Doubt;
+use headcount::config::Detector;
 use tokio::time::Instant;
 
 use super::world::{Host, Knowledge, Link, Pair, World, name};
@@ -182,10 +183,14 @@ impl World {
         self.samples[usize::from(required.is_some()) + 2 * usize::from(forbidden.is_some())] += 1;
 
         let node = self.node(host);
-        let is_apart = forbidden == Some(Wrong::DoubtInContact) && node.members().live_len() == 1;
+        let is_in_contact = forbidden == Some(Wrong::DoubtInContact);
+        let is_apart = is_in_contact && node.members().live_len() == 1;
         let wrong = match node.doubt() {
             Some(Doubt::Excluded) => None,
             _ if is_apart => Some(Wrong::NeverMeetsPeer),
+            Some(_) if is_in_contact && self.setup.detector == Detector::Lifeguard => {
+                Some(Wrong::DoubtInContactWithLifeguard)
+            }
             Some(_) => forbidden,
             None => required,
         };

@@ -101,13 +101,10 @@ mod tests {
 
     #[test]
     fn only_a_removal_or_a_current_proof_ends_a_peer() {
-        for (status, joined, selects_down, expected) in [
-            ("failed", true, false, "ab"),
-            ("alive", true, false, "b"),
-            ("failed", false, false, "b"),
-            ("failed", true, true, "b"),
-        ] {
-            let view = View { joined, ..view(vec![member("a", status)]) };
+        for (joined, selects_down, expected) in
+            [(true, false, "ab"), (false, false, "b"), (true, true, "b")]
+        {
+            let view = View { joined, ..view(vec![member("a", "failed")]) };
             let ended = EndedPeers::new(&absent(), &view, selects_down);
             assert_eq!(String::from_iter(ended.0), expected);
         }

@@ -11,8 +11,8 @@ pub const PREVIOUS: &str = "0.2.0";
 /// The remedy for nodes whose releases are too far apart. Either of them may be the older one.
 pub static REMEDY: LazyLock<String> = LazyLock::new(|| {
     format!(
-        "upgrade the older members one release at a time, through each release up to \
-         {PREVIOUS} in turn; or stop all members, and start them with the same release"
+        "upgrade the older members through each release in turn, up to {PREVIOUS}; or stop all \
+         members, and start them with the same release"
     )
 });
 

@@ -47,7 +47,7 @@ impl Node {
     /// - The node has joined the cluster and knows which members have failed.
     /// - The node has been ready for 1.5 s, in which a running cluster can find it, or has the data
     ///   of a running cluster already.
-    /// - Every live member has a protocol version in common with the node.
+    /// - No live member runs a release that the node does not support.
     /// - The node has received the shared maps of the key-value store.
     /// - If the node has begun a new cluster and saves no maps, each seed has answered or refused a
     ///   connection. A silent seed may have the only copy of the maps.

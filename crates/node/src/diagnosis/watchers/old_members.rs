@@ -1,4 +1,4 @@
-//! Reports and logs the live members that have no protocol version in common with this node.
+//! Reports and logs the live members whose release this node does not support.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 # docker build --tag headcount:0.3.0 --file deploy/docker/Dockerfile .
 # With a prebuilt ./headcount, as in a release's tarball, add: --target prebuilt
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 # For deploy/notices.py. Any version will do.
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install --yes --no-install-recommends python3 && rm -rf /var/lib/apt/lists/*

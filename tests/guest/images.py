@@ -56,7 +56,7 @@ def load_rust(guest):
     for name in ("apt-get", "python3"):
         (root / "bin" / name).write_text("#!/bin/sh\n")
         (root / "bin" / name).chmod(0o755)
-    load(guest, root, "rust:1.95-slim-trixie")
+    load(guest, root, "rust:1.100-slim-trixie")
 
 
 def load_prometheus(guest):

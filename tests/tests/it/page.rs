@@ -34,8 +34,8 @@ fn tools() -> Option<(String, String)> {
     let version = Command::new(&node).args(["-p", "process.versions.node"]).output();
     let version = String::from_utf8(version.expect("node runs").stdout).expect("text");
     let version = version.trim();
-    if version.split('.').next().and_then(|major| major.parse::<u32>().ok()) < Some(20) {
-        skip(format!("Node.js 20 or later, not {version}"));
+    if version.split('.').next().and_then(|major| major.parse::<u32>().ok()) < Some(26) {
+        skip(format!("Node.js 26 or later, not {version}"));
         return None;
     }
     INSTALL.call_once(|| run(&npm, &["ci", "--prefer-offline", "--no-audit", "--no-fund"], &[]));

@@ -19,6 +19,10 @@ mod program;
 mod running;
 mod usage;
 
+// Only the tests use these optional dependencies, so Cargo would report them as unused.
+#[cfg(feature = "system-tests")]
+use {proc_macro2 as _, prost_build as _, protox as _, tonic as _};
+
 pub use agent::{Agent, lead_files};
 #[cfg(target_os = "linux")]
 pub use capture::Capture;

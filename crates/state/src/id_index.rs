@@ -46,8 +46,13 @@ impl IdIndex {
 
     /// Reports that two members swapped their positions. Each comes with its old position.
     pub fn swapped(&mut self, (a, a_from): (MemberId, usize), (b, b_from): (MemberId, usize)) {
+        // `get_disjoint_mut` panics if it finds one entry twice.
+        if a_from == b_from {
+            return;
+        }
         let is_wanted = |which: usize, at: &u32| *at as usize == [a_from, b_from][which];
-        if let Some([a_at, b_at]) = self.positions.get_many_mut([hash(a), hash(b)], is_wanted) {
+        let found = self.positions.get_disjoint_mut([hash(a), hash(b)], is_wanted);
+        if let [Some(a_at), Some(b_at)] = found {
             std::mem::swap(a_at, b_at);
         }
     }

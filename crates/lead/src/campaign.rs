@@ -104,7 +104,11 @@ impl Campaign {
     /// Wait this long for an answer. Then pass an error to [`Campaign::answered`].
     pub fn answer_timeout(&self) -> Duration {
         match self.state {
-            State::Leading { .. } => self.claim.lease / RENEWAL_DIVISOR,
+            // From a renewal that is sent on time until the deadline.
+            State::Leading { .. } => {
+                let lease = self.claim.lease;
+                lease - lease / RENEWAL_DIVISOR - lease_margin(lease)
+            }
             // The answer may be held back until the lease is free.
             State::Waiting { .. } => self.claim.lease.saturating_mul(2).saturating_add(ANSWER_TIME),
         }

@@ -177,7 +177,8 @@ impl Seats {
         let number = self.number();
         own.asked = number;
         let voter = own.voter;
-        let timeout = own.campaign.answer_timeout().min(self.lease);
+        // A real holder waits until its deadline, but hedges. This one asks one voter at a time.
+        let timeout = if own.campaign.deadline().is_some() { self.lease / 4 } else { self.lease };
         let problem = Err(ArbiterError::Unreachable("timeout".to_owned()));
         let late = SeatContent::Answer { number, answer: problem };
         deliver(world, timeout, SeatMessage { to: index, from: index, content: late });

@@ -60,6 +60,10 @@ impl Contact {
     /// from a Raft leader.
     pub(crate) fn record_vote(&self, leader: LeaderId, heard: Time) {
         let mut last = self.last();
+        if last.election.is_some_and(|(term, _)| term > leader) {
+            // A late vote of an earlier election.
+            return;
+        }
         let earlier = last.election.filter(|(term, _)| *term == leader);
         last.election = Some((leader, earlier.map_or(heard, |(_, at)| at.max(heard))));
     }

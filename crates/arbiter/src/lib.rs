@@ -15,14 +15,16 @@
 struct Readme;
 
 mod age;
+mod appends;
 mod client;
 mod contact;
 mod dialer;
 mod disk;
 mod elections;
 mod hand_over;
-mod heartbeat_tuner;
+mod known_logs;
 mod lag;
+mod latency;
 mod leader;
 mod log_isolation;
 mod lost_logs;
@@ -32,9 +34,13 @@ mod network;
 mod problem;
 mod progress;
 mod published;
+mod raft_election;
 mod restart;
 mod running;
+mod runtime;
 mod shared;
+#[cfg(test)]
+mod slow_disk_tests;
 mod snapshots;
 mod start;
 mod state;

@@ -9,7 +9,7 @@ use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 
 use crate::message::{Reply, Request};
 use crate::network::{Network, Peers};
@@ -33,7 +33,7 @@ struct LogState {
 /// While the voter takes part in a Raft cluster, the task sleeps until `absences` reports otherwise.
 pub(crate) async fn watch<N: Network>(
     weak: Weak<SharedState<N>>,
-    mut absences: mpsc::Receiver<()>,
+    mut absences: watch::Receiver<()>,
 ) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -55,7 +55,7 @@ pub(crate) async fn watch<N: Network>(
             lost_majority(&logs, names.len());
         drop(voter);
 
-        if takes_part && absences.recv().await.is_none() {
+        if takes_part && absences.changed().await.is_err() {
             return;
         }
     }

@@ -76,9 +76,9 @@ pub(crate) enum Reply {
     Hello {
         id: u64,
         is_new: bool,
-        /// The heartbeat that this voter needs for its calls and writes.
+        /// How long a write to this voter's disk takes. Release 0.2.0 does not tell.
         #[serde(default)]
-        needs: Option<Duration>,
+        write_time: Duration,
         /// The ids of the voters in this voter's log.
         admitted: BTreeSet<u64>,
     },
@@ -106,12 +106,13 @@ impl Ask {
         Ask::Order { group: group.to_owned(), order: order.clone(), id: SysRng.try_next_u64().ok() }
     }
 
-    /// How long to wait for an answer. A lease holder gives up after a quarter of the lease, so a
-    /// claim times out earlier, with an error that names the cause.
+    /// How long to wait for an answer. A lease holder gives up after 55 % of the lease, and the sender
+    /// of a report after half of it. So each request times out a little earlier, with an error that
+    /// names the cause.
     pub(crate) fn limit(&self, voters: &Voters) -> Duration {
         match self {
-            Ask::Claim(claim) => claim.lease / 5,
-            Ask::Report { report, .. } => report.lease / 5,
+            Ask::Claim(claim) => claim.lease / 100 * 54,
+            Ask::Report { report, .. } => report.lease / 100 * 49,
             Ask::Release { .. } | Ask::Order { .. } => voters.heartbeat * 30,
         }
     }

@@ -1,10 +1,10 @@
-//! Restarts openraft, with another heartbeat or after its disk has failed.
+//! Restarts openraft after its disk has failed.
 
 use std::io;
 use std::sync::{PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 
 /// Runs [`maintain`] until the voter is dropped, or openraft fails for another reason than its disk.
-pub(crate) async fn supervise<N: Network>(weak: Weak<SharedState<N>>, absences: mpsc::Sender<()>) {
+pub(crate) async fn supervise<N: Network>(weak: Weak<SharedState<N>>, absences: watch::Sender<()>) {
     let mut pause = PAUSE_MIN;
     loop {
         let started = Instant::now();
@@ -54,14 +54,12 @@ impl<N: Network> SharedState<N> {
     async fn restart_after_failure(&self) -> io::Result<()> {
         let (disk, id) = (self.disk.clone(), self.id);
         spawn_blocking(move || reopen(&disk, id)).await.map_err(io::Error::other)??;
-        self.restart(self.running().heartbeat).await
-    }
 
-    pub(crate) async fn restart(&self, heartbeat: Duration) -> io::Result<()> {
         // Fails only if openraft has panicked.
         let _ = self.running().raft.shutdown().await;
-        let dialer = Dialer { peers: self.peers.clone(), contact: self.contact.clone() };
-        let running = Running::start(self.id, self.disk.clone(), dialer, heartbeat).await?;
+        let dialer = Dialer::new(self.peers.clone(), self.contact.clone(), self.known_logs.clone());
+        let running =
+            Running::start(self.id, self.disk.clone(), dialer, self.voters.heartbeat).await?;
         *self.running.write().unwrap_or_else(PoisonError::into_inner) = running;
         Ok(())
     }

@@ -8,9 +8,11 @@ use headcount::WeakNode;
 use headcount_lead::ledger::Clerk;
 
 use crate::age::Age;
+use crate::client::Hedging;
 use crate::contact::Contact;
 use crate::disk::Disk;
-use crate::heartbeat_tuner::HeartbeatTuner;
+use crate::known_logs::KnownLogs;
+use crate::latency::Latency;
 use crate::network::{Network, Peers};
 use crate::problem::CurrentProblem;
 use crate::running::Running;
@@ -26,7 +28,10 @@ pub(crate) struct SharedState<N: Network> {
     pub(crate) running: RwLock<Running>,
     pub(crate) peers: Arc<Peers<N>>,
     pub(crate) contact: Arc<Contact>,
-    pub(crate) tuner: Arc<HeartbeatTuner>,
+    pub(crate) known_logs: Arc<KnownLogs>,
+    pub(crate) latency: Arc<Latency>,
+    /// For the requests of this member.
+    pub(crate) hedging: Hedging,
     pub(crate) age: Mutex<Age>,
     /// The last term in which this voter decided requests as the Raft leader, and the clerk of that
     /// term.
@@ -72,6 +77,15 @@ impl<N: Network> SharedState<N> {
         let leader = metrics.current_leader?;
         let name = metrics.membership_config.membership().get_node(&leader)?;
         Some((leader, name.clone()))
+    }
+
+    /// Waits until the Raft leader is another voter than `leader`, or unknown. Never ends if openraft
+    /// has stopped.
+    pub(crate) async fn leader_change(&self, leader: u64) {
+        let mut metrics = self.running().raft.server_metrics();
+        if metrics.wait_for(|it| it.current_leader != Some(leader)).await.is_err() {
+            std::future::pending().await
+        }
     }
 
     /// The voters that answered their last call. Empty unless this voter is the Raft leader.

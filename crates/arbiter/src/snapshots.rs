@@ -4,16 +4,17 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
+use openraft::raft::{AppendEntriesResponse, SnapshotResponse};
 use openraft::{LogId, Vote};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use crate::appends::{Appends, heartbeat};
 use crate::message::{Reply, Request, SnapshotPart, VoterRequest};
-use crate::network::{CallError, Network, Peers};
+use crate::network::{CallError, NEW_CONNECTION_ROUND_TRIPS, Network, Peers};
 use crate::state::State;
 
-/// The deadline of one request, in heartbeats.
+/// The deadline of one request, in heartbeats, without the round trips.
 pub(crate) const SNAPSHOT_HEARTBEATS: u32 = 50;
 
 /// Parts start small. They double while they arrive quickly, and halve after a timeout.
@@ -28,10 +29,11 @@ const INSTALLED_BYTES_PER_DEADLINE: usize = 4 << 20;
 /// One attempt to bring a snapshot to a follower.
 pub(crate) struct Transfer<'a, N> {
     pub(crate) peers: &'a Peers<N>,
+    pub(crate) appends: &'a Appends,
     pub(crate) id: u64,
     pub(crate) name: &'a str,
     pub(crate) vote: Vote<u64>,
-    /// The deadline of one request.
+    /// The deadline of one request, without the round trips.
     pub(crate) limit: Duration,
 }
 
@@ -41,15 +43,20 @@ impl<N: Network> Transfer<'_, N> {
     pub(crate) async fn run(&self, state: State) -> Result<SnapshotResponse<u64>, CallError> {
         let retry_at = Instant::now() + self.limit;
         let answers = async {
-            while self.send_heartbeat().await.is_err() {
-                sleep(self.peers.heartbeat).await;
+            loop {
+                let sent = Instant::now();
+                match self.appends.send(heartbeat(self.vote)).await {
+                    Ok(_) => return sent.elapsed(),
+                    Err(_) => sleep(self.peers.heartbeat).await,
+                }
             }
         };
-        timeout(self.limit, answers).await.map_err(|_| CallError::Timeout)?;
+        let round_trip =
+            timeout(self.peers.call_limit(), answers).await.map_err(|_| CallError::Timeout)?;
         let send = async {
-            let error = match self.send(state).await {
+            let error = match self.send(state, round_trip).await {
                 Ok(Reply::Snapshot(response)) => return Ok(response),
-                Ok(other) => CallError::Other(format!("unexpected answer: {other:?}")),
+                Ok(other) => CallError::unexpected(&other),
                 Err(error) => error,
             };
             sleep_until(retry_at).await;
@@ -61,51 +68,39 @@ impl<N: Network> Transfer<'_, N> {
         }
     }
 
-    /// The time in which openraft expects the answer to a heartbeat.
-    fn answer_time(&self) -> Duration {
-        self.limit * 2 / SNAPSHOT_HEARTBEATS
-    }
-
-    async fn send_heartbeat(&self) -> Result<Reply, CallError> {
-        let empty = AppendEntriesRequest {
-            vote: self.vote,
-            prev_log_id: None,
-            entries: Vec::new(),
-            leader_commit: None,
-        };
-        let request = Request::Voter(self.id, VoterRequest::Append(empty));
-        self.peers.call(self.name, &request, self.answer_time()).await
-    }
-
     /// openraft sends no heartbeats during a transfer. If the majority depends on this follower, it
     /// would start an election, and then refuse the snapshot. Returns the follower's vote once that
     /// is higher than this leader's.
     async fn send_heartbeats_until_deposed(&self) -> Vote<u64> {
         loop {
-            let (reply, ()) = tokio::join!(self.send_heartbeat(), sleep(self.answer_time()));
-            if let Ok(Reply::Append(AppendEntriesResponse::HigherVote(vote))) = reply {
+            let pause = sleep(self.peers.heartbeat * 2);
+            let (reply, ()) = tokio::join!(self.appends.send(heartbeat(self.vote)), pause);
+            if let Ok(AppendEntriesResponse::HigherVote(vote)) = reply {
                 return vote;
             }
         }
     }
 
-    async fn send(&self, state: State) -> Result<Reply, CallError> {
+    async fn send(&self, state: State, round_trip: Duration) -> Result<Reply, CallError> {
+        let limit = self.limit + round_trip * NEW_CONNECTION_ROUND_TRIPS;
         let applied = state.applied;
         let encoded =
             spawn_blocking(move || serde_json::to_string(&state).map(|text| (state, text)));
         let (state, text) = encoded.await.map_err(CallError::other)?.map_err(CallError::other)?;
         if text.len() <= PART_BYTES_MAX
-            && let Ok(reply) = self.call(VoterRequest::Snapshot(self.vote, state), self.limit).await
+            && let Ok(reply) = self.call(VoterRequest::Snapshot(self.vote, state), limit).await
         {
             return Ok(reply);
         }
-        self.send_parts(applied, &text).await
+        self.send_parts(applied, &text, limit, round_trip).await
     }
 
     async fn send_parts(
         &self,
         applied: Option<LogId<u64>>,
         text: &str,
+        limit: Duration,
+        round_trip: Duration,
     ) -> Result<Reply, CallError> {
         let mut offset = 0;
         let mut part_bytes = PART_BYTES_FIRST;
@@ -118,13 +113,13 @@ impl<N: Network> Transfer<'_, N> {
             let part = SnapshotPart { applied, total_bytes, offset, text: text.to_owned() };
             let request = VoterRequest::SnapshotPart(self.vote, part);
             let sent = Instant::now();
-            match self.call(request, self.limit * (1 + installation as u32)).await {
+            match self.call(request, limit * (1 + installation as u32)).await {
                 Ok(Reply::SnapshotOffset(next)) if next > offset => offset = next,
                 Err(CallError::Timeout) if part_bytes > PART_BYTES_MIN => part_bytes /= 2,
                 reply => return reply,
             }
             // A part that takes longer would delay the heartbeats.
-            if sent.elapsed() <= self.answer_time() / 2 {
+            if sent.elapsed() <= round_trip * 2 + self.peers.heartbeat {
                 part_bytes = PART_BYTES_MAX.min(part_bytes * 2);
             }
         }

@@ -8,10 +8,13 @@ use headcount_lead::{Candidate, GrantedSeat, Token};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, StoredMembership};
 use serde::{Deserialize, Serialize};
 
+use crate::runtime::Runtime;
+
 openraft::declare_raft_types!(
     /// A voter's node id is chosen at random when its log is created, and `Node` is its name. So a
     /// voter that has lost its log is a new node to Raft.
-    pub(crate) Types: D = Command, R = Option<Token>, Node = String, SnapshotData = State
+    pub(crate) Types: D = Command, R = Option<Token>, Node = String, SnapshotData = State,
+        AsyncRuntime = Runtime
 );
 
 /// A Raft term and its leader.

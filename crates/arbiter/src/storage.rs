@@ -133,7 +133,7 @@ impl Machine {
     async fn save(&self, state: State) -> Result<()> {
         let last = state.applied.map(|applied| applied.index);
         let save = move |change: &crate::disk::Change<'_>| {
-            // After a change of the heartbeat, the stopped instance of openraft may still write a
+            // After a restart of openraft, the stopped instance may still write a
             // snapshot. That must not replace a newer snapshot, because the entries between the two
             // may have been purged.
             let saved: Option<State> = change.value(SNAPSHOT)?;

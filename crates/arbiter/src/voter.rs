@@ -10,12 +10,12 @@ use headcount_lead::{Answer, Arbiter, ArbiterError, Claim, Token};
 use openraft::Vote;
 use openraft::raft::AppendEntriesResponse;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 
-use crate::client::ask_voters;
 use crate::leader::Failure;
 use crate::log_isolation::raft_call;
 use crate::message::{Ask, Reply, Request, SnapshotPart, VoterRequest};
-use crate::network::{CallError, Network, UNREADABLE};
+use crate::network::{CallError, LOST_LOG, Network, UNREADABLE};
 use crate::problem::VoterProblem;
 use crate::shared::SharedState;
 use crate::state::State;
@@ -82,20 +82,19 @@ impl<N: Network> Voter<N> {
     }
 
     async fn ask(&self, ask: Ask) -> Result<Reply, ArbiterError> {
-        let SharedState { name, voters, peers, .. } = &*self.0;
+        let SharedState { name, voters, peers, hedging, .. } = &*self.0;
         let own = voters.names.iter().position(|voter| voter == name).unwrap_or_default();
         let limit = ask.limit(voters);
         let request = Request::Ask(ask.clone());
         let call = async |voter: &str| match voter == name {
             true => match self.0.serve(ask.clone(), true).await {
-                // Retry, as for a remote voter: openraft may only be restarting with a new
-                // heartbeat.
+                // Retry, as for a remote voter: another voter may be able to answer.
                 Reply::Failed(reason) => Err(CallError::from_reason(reason)),
                 reply => Ok(reply),
             },
-            false => peers.call(voter, &request, limit).await,
+            false => peers.call_untracked(voter, &request, limit).await,
         };
-        Ok(ask_voters(voters, own, limit, call).await?.1)
+        Ok(hedging.ask(voters, own, limit, call).await?.1)
     }
 }
 
@@ -131,16 +130,12 @@ impl<N: Network> SharedState<N> {
                 Ok(has_log) => Reply::Hello {
                     id: self.id,
                     is_new: !has_log,
-                    needs: Some(self.tuner.needs()),
+                    write_time: self.latency.write_time(),
                     admitted: self.admitted_ids(),
                 },
                 Err(fatal) => stopped(&fatal),
             },
-            Request::Voter(id, _) if id != self.id => {
-                let reason = "it has lost its log, and cannot vote until a majority of the others has \
-                              admitted it";
-                Reply::Failed(reason.to_owned())
-            }
+            Request::Voter(id, _) if id != self.id => Reply::Failed(LOST_LOG.to_owned()),
             Request::Voter(_, request) => self.reply_to_voter(request).await,
             Request::Ask(ask) => self.serve(ask, true).await,
         }
@@ -213,30 +208,36 @@ impl<N: Network> SharedState<N> {
             _ => {}
         }
 
-        let limit = self.running().heartbeat * 5;
-        let reply = match self.leader() {
-            Some((id, _)) if id == self.id => {
-                let is_stopping = self.is_stopping.read().await;
-                let decide = async {
-                    if *is_stopping {
-                        Err(Failure::NotLeading)
-                    } else {
-                        self.serve_as_leader(ask).await
-                    }
-                };
-                match tokio::time::timeout(limit, decide).await {
-                    Ok(Ok(reply)) => Some(reply),
-                    Ok(Err(Failure::Stopped(fatal))) => Some(stopped(&fatal)),
-                    Ok(Err(Failure::NotLeading)) | Err(_) => None,
-                }
+        // Less than the client's limit, so that the client learns which voters do not answer.
+        let limit = ask.limit(&self.voters) / 8 * 7;
+        let leader = self.leader().filter(|(id, _)| *id == self.id || may_forward);
+        let Some((id, name)) = leader else { return Reply::NoMajority(self.peers.silent()) };
+        let reply = async {
+            if id == self.id {
+                return timeout(limit, self.decide_unless_stopping(ask)).await.ok()?;
             }
-            Some((id, name)) if may_forward => {
-                let request = Request::Voter(id, VoterRequest::Ask(ask));
-                self.peers.call(&name, &request, limit).await.ok()
-            }
-            _ => None,
+            let request = Request::Voter(id, VoterRequest::Ask(ask));
+            self.peers.call(&name, &request, limit).await.ok()
         };
-        reply.unwrap_or_else(|| Reply::NoMajority(self.peers.silent().clone()))
+        let reply = tokio::select! {
+            biased;
+            reply = reply => reply,
+            () = self.leader_change(id) => None,
+        };
+        reply.unwrap_or_else(|| Reply::NoMajority(self.peers.silent()))
+    }
+
+    /// `None` if this voter cannot decide as the Raft leader.
+    async fn decide_unless_stopping(&self, ask: Ask) -> Option<Reply> {
+        let is_stopping = self.is_stopping.read().await;
+        if *is_stopping {
+            return None;
+        }
+        match self.serve_as_leader(ask).await {
+            Ok(reply) => Some(reply),
+            Err(Failure::Stopped(fatal)) => Some(stopped(&fatal)),
+            Err(Failure::NotLeading) => None,
+        }
     }
 }
 

@@ -32,10 +32,9 @@ impl Voters {
         }
     }
 
-    /// Sets the minimum heartbeat, the unit of the voters' timeouts: 50 ms by default, and clamped
-    /// to between 10 ms and 10 s. The voters use a longer heartbeat if their calls or disk writes
-    /// are slow. The Raft leader contacts its followers every three heartbeats, and is replaced
-    /// after 7 to 8 heartbeats of silence.
+    /// Sets the heartbeat, the unit of the voters' timeouts: 50 ms by default, and clamped to between
+    /// 10 ms and 10 s. The Raft leader contacts its followers every three heartbeats. It is replaced
+    /// after 7 to 8 heartbeats of silence, or later if the voters' calls or disk writes are slow.
     pub fn heartbeat(self, heartbeat: Duration) -> Voters {
         let heartbeat = heartbeat.clamp(Duration::from_millis(10), Duration::from_secs(10));
         Voters { heartbeat, ..self }

@@ -78,19 +78,21 @@ crates/store/src
     item limits rules
 
 crates/arbiter/src
+    slow_disk_tests
     elections
     start
     restart voter
-    client hand_over lost_logs members progress
-    lag leader
+    hand_over lost_logs members progress
+    lag leader raft_election
     published shared voter_file
-    running
+    client running
     dialer storage
-    disk
-    heartbeat_tuner snapshots
+    disk snapshots
+    appends latency
     network
     contact message
-    age log_isolation problem state voters
+    age known_logs log_isolation problem state voters
+    runtime
 
 crates/cli/src
     help local ui

@@ -32,6 +32,8 @@ struct Shared {
     /// Every so many messages one gets lost.
     lossy: Option<u64>,
     messages: u64,
+    /// The number of calls, by their sender.
+    calls: BTreeMap<String, usize>,
     /// The time that one byte of a request takes.
     byte_time: Duration,
     /// The voters cannot read the parts of a snapshot.
@@ -66,6 +68,7 @@ impl Network for Link {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(io::Error::other("the request is too large"));
         }
+        *self.shared.lock().unwrap().calls.entry(self.from.clone()).or_default() += 1;
         let Shared { byte_time, refuses_parts, .. } = *self.shared.lock().unwrap();
         if !byte_time.is_zero() {
             sleep(byte_time * request.len() as u32).await;
@@ -165,6 +168,10 @@ impl Cluster {
     /// Messages take this long from now on, in each direction.
     pub(crate) fn delay(&self, delay: Duration) {
         self.shared.lock().unwrap().delay = delay;
+    }
+
+    pub(crate) fn calls_from(&self, name: &str) -> usize {
+        self.shared.lock().unwrap().calls[name]
     }
 
     pub(crate) fn limit_rate(&self, bytes_per_s: u32) {

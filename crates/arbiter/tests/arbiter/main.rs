@@ -13,5 +13,6 @@ mod ledgers;
 mod lost_logs;
 mod members;
 mod problems;
+mod slow_links;
 mod stack;
 mod suite;

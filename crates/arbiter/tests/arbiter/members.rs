@@ -1,11 +1,9 @@
 //! The voters are members of a cluster, and use its encrypted streams.
 
-use std::time::Duration;
-
 use headcount::keys::Key;
 use headcount::testing::Cluster;
 use headcount_arbiter::{Elections, Voters};
-use headcount_lead::{Arbiter, ArbiterError, Claim};
+use headcount_lead::{Arbiter, ArbiterError};
 
 use crate::suite::{Referee, claim, wait};
 
@@ -28,9 +26,6 @@ async fn members_vote_over_the_streams_of_their_cluster() {
     cluster.kill("a").await;
     assert_eq!(wait(&client, &referee, &claim).await, token, "b and c go on");
     cluster.kill("b").await;
-    // The client waits for a fifth of the lease. If c is the Raft leader, it answers only after
-    // five heartbeats.
-    let claim = Claim { lease: Duration::from_secs(15), ..claim };
     let refused = client.claim(&claim).await.unwrap_err();
     assert!(matches!(refused, ArbiterError::NoMajority(_)), "{refused}");
 }

@@ -92,6 +92,7 @@ async fn pre_vote<N: Network>(weak: &Weak<SharedState<N>>, silence: Silence) -> 
     let mut answers = FuturesUnordered::new();
     let mut turns = interval(peers.heartbeat * ASK_HEARTBEATS);
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut not_before = None;
 
     loop {
         let answer = tokio::select! {
@@ -105,8 +106,13 @@ async fn pre_vote<N: Network>(weak: &Weak<SharedState<N>>, silence: Silence) -> 
 
         if let Some((index, reply)) = answer {
             let other: &mut Asked = &mut others[index];
+            let is_answered = matches!(reply, Ok(Reply::PreVote(_)));
+            if silence.has_leader && is_answered && other.unanswered > 1 {
+                // Calls to this voter were stuck or slow, so the leader's may be too.
+                not_before.get_or_insert(Instant::now() + peers.heartbeat * LEADER_HEARTBEATS);
+            }
             other.agrees = matches!(reply, Ok(Reply::PreVote(true)));
-            other.unanswered = if reply.is_ok() { 0 } else { other.unanswered.saturating_sub(1) };
+            other.unanswered = if is_answered { 0 } else { other.unanswered.saturating_sub(1) };
         } else {
             for (index, other) in others.iter_mut().enumerate() {
                 if other.last_call.elapsed() >= peers.pause(other.unanswered) {
@@ -120,7 +126,8 @@ async fn pre_vote<N: Network>(weak: &Weak<SharedState<N>>, silence: Silence) -> 
         let own = voter.running().machine.log().get_log_state().await.ok()?.last_log_id;
         let may_vote = |other: &Asked| !voter.known_logs.is_longer(other.id, own);
         let votes = 1 + others.iter().filter(|other| other.agrees && may_vote(other)).count();
-        if votes > voter.voters.names.len() / 2 {
+        let is_due = not_before.is_none_or(|time| time <= Instant::now());
+        if is_due && votes > voter.voters.names.len() / 2 {
             return Some(true);
         }
     }

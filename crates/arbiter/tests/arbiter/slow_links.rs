@@ -84,6 +84,19 @@ async fn a_jump_of_the_round_trip_starts_no_election_and_is_no_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_raft_leader_stays_after_a_short_outage_of_all_links() {
+    let cluster = Cluster::start(&ABC).await;
+    let leader = cluster.leader().await;
+    for outage in (400..2_000).step_by(70).map(Duration::from_millis) {
+        ABC.iter().for_each(|name| cluster.cut(name));
+        sleep(outage).await;
+        cluster.heal();
+        sleep(Duration::from_secs(2)).await;
+        assert_eq!(cluster.leader().await, leader, "after {outage:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_on_a_slow_link_stops_hedging() {
     let cluster = Cluster::start(&ABC).await;
     let (client, referee, x) = (cluster.client("d"), Referee::default(), claim("g", "x", 1));

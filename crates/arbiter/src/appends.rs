@@ -51,6 +51,8 @@ struct Sent {
     /// The number of the first call whose answer counts.
     first_call: usize,
     last_at: Instant,
+    /// An outage has ended since the last call, which may now wait for TCP's backoff.
+    is_stuck: bool,
 }
 
 impl Appends {
@@ -58,6 +60,11 @@ impl Appends {
         let (sender, requests) = mpsc::unbounded_channel();
         tokio::spawn(run(peers, id, name, requests).in_current_span());
         Appends(sender)
+    }
+
+    /// Whether this handle has no clone.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.0.strong_count() == 1
     }
 
     pub(crate) async fn send(&self, request: Append) -> Answer {
@@ -102,7 +109,7 @@ async fn run<N: Network>(
             let request = next.request.clone();
             call_count += 1;
             last_call = Instant::now();
-            let sent = Sent { first_call: call_count, last_at: last_call };
+            let sent = Sent { first_call: call_count, last_at: last_call, is_stuck: false };
             calls.push(call(call_count, share(&mut waiters, request, sent)));
             continue;
         }
@@ -114,6 +121,10 @@ async fn run<N: Network>(
             },
             Some((number, request, reply)) = calls.next() => {
                 if reply.is_ok() {
+                    // A heartbeat overtakes one large request on any slow link, but not several calls.
+                    if number > last_answered + 2 {
+                        waiters.iter_mut().flat_map(|it| &mut it.sent).for_each(|it| it.is_stuck = true);
+                    }
                     last_answered = number.max(last_answered);
                 }
                 let is_answered = |waiter: &mut Waiter| {
@@ -135,9 +146,9 @@ fn share(waiters: &mut [Waiter], mut request: Append, call: Sent) -> Append {
     let mut is_repeated = true;
     for waiter in waiters {
         if is_equal(&waiter.request, &request) {
-            is_repeated &= waiter.sent.is_some();
+            is_repeated &= waiter.sent.is_some_and(|sent| !sent.is_stuck);
             request.leader_commit = request.leader_commit.max(waiter.request.leader_commit);
-            waiter.sent.get_or_insert(call).last_at = call.last_at;
+            waiter.sent = Some(Sent { first_call: waiter.sent.unwrap_or(call).first_call, ..call });
         }
     }
     let is_large =

@@ -20,7 +20,7 @@ use crate::voters::Voters;
 pub struct Client<N> {
     voters: Voters,
     peers: Peers<N>,
-    /// The index of the voter that answered last. It is asked first.
+    /// The index of the voter that is asked first: usually the one that answered last.
     preferred: AtomicUsize,
     hedging: Hedging,
 }
@@ -37,9 +37,11 @@ impl<N: Network> Client<N> {
         let request = Request::Ask(ask);
         let call = |voter| self.peers.call_untracked(voter, &request, limit);
         let first = self.preferred.load(Ordering::Relaxed);
-        let (voter, reply) = self.hedging.ask(&self.voters, first, limit, call).await?;
-        self.preferred.store(voter, Ordering::Relaxed);
-        Ok(reply)
+        let answer = self.hedging.ask(&self.voters, first, limit, call).await;
+        // On a slow link, only the first voters of a request have enough time to answer.
+        let next = (first + 1) % self.voters.names.len();
+        self.preferred.store(answer.as_ref().map_or(next, |(voter, _)| *voter), Ordering::Relaxed);
+        Ok(answer?.1)
     }
 }
 
@@ -77,6 +79,9 @@ pub(crate) struct Hedging {
 impl Hedging {
     /// Calls the voter at index `first`, and then one voter after the other, until a voter has an
     /// answer or `limit` has passed. Returns that voter's index and reply.
+    ///
+    /// No pause takes more than half of the remaining time. So every voter is called, and a call that
+    /// waits for TCP's backoff after an outage gets another one beside it.
     pub(crate) async fn ask<'a, F, C>(
         &self,
         voters: &'a Voters,
@@ -98,20 +103,26 @@ impl Hedging {
         let first_pause = voters.heartbeat.max(*answer_time() * 2);
         let mut last_call = Instant::now();
         let mut next_call = last_call;
-        let give_up = tokio::time::sleep(limit);
-        tokio::pin!(give_up);
+        let deadline = last_call + limit;
+        let mut call_count = 0;
 
         loop {
-            if let Some(voter) = idle.pop_front_if(|_| next_call <= Instant::now()) {
-                // The pause doubles with each unanswered call, but leaves the next voter time to answer.
-                let pause = (first_pause * (1 << calls.len())).min(limit / 2).max(voters.heartbeat);
+            if next_call <= Instant::now() {
+                let voter = idle.pop_front().unwrap_or((first + call_count) % count);
+                call_count += 1;
                 last_call = Instant::now();
-                next_call = last_call + pause;
+                let longest = ((deadline - last_call) / 2).max(limit / 16);
+                let pause = match idle.is_empty() {
+                    true => longest,
+                    // The pause doubles with each unanswered call.
+                    false => longest.min(first_pause * (1 << calls.len())),
+                };
+                next_call = last_call + pause.max(voters.heartbeat);
                 let called = call(&voters.names[voter]);
                 calls.push(async move { (voter, last_call, called.await) });
             }
             tokio::select! {
-                () = sleep_until(next_call), if !idle.is_empty() => {}
+                () = sleep_until(next_call) => {}
                 Some((voter, begun, reply)) = calls.next() => {
                     match reply {
                         Ok(Reply::NoMajority(found)) => {
@@ -130,7 +141,7 @@ impl Hedging {
                     idle.push_back(voter);
                     next_call = last_call + voters.heartbeat;
                 }
-                () = &mut give_up => break,
+                () = sleep_until(deadline) => break,
             }
         }
 

@@ -55,6 +55,8 @@ impl<N: Network> RaftNetworkFactory<Types> for Dialer<N> {
     type Network = Peer<N>;
 
     async fn new_client(&mut self, id: u64, name: &String) -> Peer<N> {
+        // A voter that has lost its log returns with another id.
+        self.appends.retain(|other, appends| *other == id || !appends.is_unused());
         let start = || Appends::start(self.peers.clone(), id, name.clone());
         Peer {
             appends: self.appends.entry(id).or_insert_with(start).clone(),

@@ -6,6 +6,7 @@ use futures_util::future::{join_all, select_all};
 use headcount::keys::Key;
 use headcount::testing;
 use headcount_arbiter::{Elections, Voters};
+use headcount_lead::ledger::{Keeper, Order};
 use headcount_lead::{Answer, Arbiter, Claim};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -108,6 +109,58 @@ async fn a_client_on_a_slow_link_stops_hedging() {
         wait(&client, &referee, &x).await;
     }
     assert_eq!(cluster.calls_from("d") - before, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_slow_answer_a_request_still_reaches_the_majority_of_five() {
+    const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
+    for first_cut in 0..FIVE.len() {
+        let cluster = Cluster::start(&FIVE).await;
+        let (client, referee, x) = (cluster.client("f"), Referee::default(), claim("g", "x", 1));
+        let token = wait(&client, &referee, &x).await;
+        cluster.delay(LEASE / 20);
+        wait(&client, &referee, &x).await;
+        cluster.delay(Duration::ZERO);
+        FIVE.iter().cycle().skip(first_cut).take(2).for_each(|name| cluster.cut(name));
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(client.claim(&x).await, Ok(Answer::Granted(token)), "{first_cut}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_whose_calls_are_all_stuck_calls_again() {
+    for voters in [&ABC[..1], &ABC] {
+        let cluster = Cluster::start(voters).await;
+        let (client, referee, x) = (cluster.client("d"), Referee::default(), claim("g", "x", 1));
+        let token = wait(&client, &referee, &x).await;
+        cluster.cut("d");
+        let heal = async {
+            sleep(LEASE * 2 / 5).await;
+            cluster.heal();
+        };
+        assert_eq!(tokio::join!(client.claim(&x), heal).0, Ok(Answer::Granted(token)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_entry_is_sent_again_after_an_outage() {
+    let cluster = Cluster::start(&ABC).await;
+    let leader = cluster.leader().await;
+    let followers = Vec::from_iter(ABC.into_iter().filter(|name| **name != leader));
+    let voter = cluster.voter(&leader).unwrap();
+    let write = async |value: String| {
+        voter.order("g", &Order::Set("k".to_owned(), value)).await.unwrap();
+    };
+    cluster.cut(followers[0]);
+    write("\"".repeat(4_000)).await;
+    sleep(Duration::from_secs(2)).await;
+    cluster.heal();
+    sleep(Duration::from_secs(1)).await;
+
+    cluster.kill(followers[1]);
+    let begun = Instant::now();
+    write("small".to_owned()).await;
+    assert!(begun.elapsed() < Duration::from_millis(50), "{:?}", begun.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

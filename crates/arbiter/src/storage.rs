@@ -130,6 +130,7 @@ impl Machine {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    #[expect(clippy::result_large_err, reason = "openraft's error")]
     async fn save(&self, state: State) -> Result<()> {
         let last = state.applied.map(|applied| applied.index);
         let save = move |change: &crate::disk::Change<'_>| {

@@ -297,7 +297,7 @@ mod tests {
         let version = Version::new(life(if extras { 2 } else { 1 }), 3, Status::Suspect);
         let over = Instance::from_u64(9).filter(|_| extras);
         let claim = Claim { id: attributes(number).name.id(), version, over };
-        let accuser = Some(claim.id).filter(|_| extras);
+        let accuser = extras.then_some(claim.id);
         let evidence = accuser.map(|witness| Evidence {
             reason: Reason::ALL[number as usize % Reason::ALL.len()],
             last_ack_age: Duration::from_millis(since),

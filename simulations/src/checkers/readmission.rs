@@ -186,7 +186,7 @@ impl Readmission {
                     others.filter(|other| running.contains(other)).count() + 1 == running.len()
                 };
                 let members = running.clone();
-                let affected = Some(running.clone()).filter(|_| survivors.iter().all(lists_all));
+                let affected = survivors.iter().all(lists_all).then(|| running.clone());
                 Outage { members, affected: affected.unwrap_or_default(), ..Outage::default() }
             });
             outage.is_lossy |= outage.ended.take().is_some() || is_lossy;

@@ -198,7 +198,7 @@ pub(crate) fn write_keys(
     let mut batch = Batch::default();
     let mut value = [number, node as u64].map(u64::to_le_bytes).concat();
     value.resize(write.bytes, 0);
-    let value = Some(Bytes::from(value)).filter(|_| !write.delete);
+    let value = (!write.delete).then(|| Bytes::from(value));
     let keys = write.keys as u64;
     let first = (number - 1) * write.batch as u64;
     let map = MapName { name: "shared".into(), lifetime_s: 0 };

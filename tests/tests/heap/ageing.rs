@@ -3,8 +3,6 @@
 //! Three nodes never restart. A fourth restarts with each of two keys in turn, which makes all
 //! nodes change their key. Guests come and go under new names.
 
-#![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
-
 use std::time::Duration;
 
 use allocation_counter::measure;

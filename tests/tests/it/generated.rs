@@ -1,8 +1,6 @@
 //! Checks that the checked-in Rust code matches the `.proto` files. So `headcount-wire` builds
 //! without a build script and without protoc.
 
-#![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
-
 use std::path::{Path, PathBuf};
 use std::{env, fs, process};
 

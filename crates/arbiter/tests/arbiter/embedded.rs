@@ -358,7 +358,7 @@ async fn there_are_never_two_leaders_under_voter_and_network_faults() {
     let cluster = Cluster::start(&ABC).await;
     let referee = Referee::default();
     let candidate = async |name: &str| {
-        for term in 1.. {
+        for term in 1..u64::MAX {
             let claim = claim("g", name, term);
             let mut renewals = 0;
             while renewals < 20 {

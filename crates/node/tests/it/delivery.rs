@@ -160,7 +160,7 @@ async fn a_node_becomes_complete_although_its_peers_never_stop_writing() {
     let stores: Vec<_> = cluster.nodes().map(|node| node.store().clone()).collect();
     let late = cluster.add("late", |builder| builder).await;
     let write = async {
-        for count in 0.. {
+        for count in 0..u64::MAX {
             stores.iter().for_each(|it| _ = it.set("count", count.to_string()).expect("short"));
             sleep(Duration::from_millis(1)).await;
         }

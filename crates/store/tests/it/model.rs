@@ -475,9 +475,9 @@ fn length(sent: &Sent) -> usize {
 #[test]
 fn a_newcomer_asks_each_member_for_a_part() {
     let (members, mut world) = (20, World::new(1, Rules::default(), 21));
-    for index in 0..members {
+    for node in &mut world.nodes[..members] {
         let value = vec![7; 50_000];
-        let store = &mut world.nodes[index].store;
+        let store = &mut node.store;
         (0..4).for_each(|key| drop(store.set(Time::ZERO, format!("k{key}"), value.clone())));
     }
     let newcomer = world.start(members);

@@ -124,7 +124,7 @@ impl WallClock {
     pub(crate) fn take_new_difference(&mut self) -> Option<i64> {
         let difference = self.difference_ms();
         let was_reported = std::mem::replace(&mut self.reported, difference != 0);
-        Some(difference).filter(|_| self.reported && !was_reported)
+        (self.reported && !was_reported).then_some(difference)
     }
 
     /// Once per period: reads a peer if that is due. Returns the time to which the table must be

@@ -49,9 +49,9 @@ fn with_tables(config: Config, own: Identity) -> Engine {
 /// A converged cluster in which the first `senders` nodes gossip tables.
 fn cluster(nodes: usize, senders: usize, config: &Config) -> Net {
     let mut net = Net::new(nodes, config);
-    for node in 0..senders {
+    for (node, engine) in net.engines[..senders].iter_mut().enumerate() {
         let own = Identity { address: net::address(node), ..identity(node) };
-        net.engines[node] = Some(with_tables(config.clone(), own));
+        *engine = Some(with_tables(config.clone(), own));
     }
     (1..nodes).for_each(|node| net.join(node, 0));
     net.run(PERIOD * 10);

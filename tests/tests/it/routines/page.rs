@@ -45,7 +45,7 @@ fn parse(step: &str) -> Step {
     let labelled = step.strip_prefix("**").and_then(|rest| rest.split_once(":** "));
     let (label, step) = labelled.map_or((None, step), |(label, rest)| (Some(label), rest));
     let parts = Vec::from_iter(step.split("```"));
-    let blocks = parts.chunks_exact(2).map(|pair| {
+    let blocks = parts.as_chunks::<2>().0.iter().map(|pair| {
         let commands =
             pair[1].lines().skip(1).map(|line| line.strip_prefix("$ ").expect("a prompt"));
         Block {

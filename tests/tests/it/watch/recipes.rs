@@ -68,7 +68,7 @@ fn resolve() -> Option<Vec<Ipv4Addr>> {
     socket.connect((PROXY, 53)).and_then(|()| socket.send(QUERY)).ok()?;
     let length = socket.recv(&mut answer).ok()?;
     // The answer repeats the query. An A record has 16 bytes, and ends with its address.
-    let records = answer.get(QUERY.len()..length)?.chunks_exact(16);
+    let records = answer.get(QUERY.len()..length)?.as_chunks::<16>().0.iter();
     Some(records.map(|it| Ipv4Addr::new(it[12], it[13], it[14], it[15])).collect())
 }
 

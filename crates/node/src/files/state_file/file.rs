@@ -152,6 +152,7 @@ impl StateFile {
     }
 
     /// Frees the path, if it has a file of a newer format.
+    #[expect(clippy::result_large_err, reason = "the file operation costs far more")]
     async fn set_newer_aside(&mut self) -> Result<(), Problem> {
         let Some(version) = self.newer_version else { return Ok(()) };
         let cause = format!(
@@ -183,6 +184,7 @@ impl StateFile {
     }
 
     /// Runs `write` on a thread that may block.
+    #[expect(clippy::result_large_err, reason = "the file operation costs far more")]
     async fn run<T: Send + 'static>(
         &self,
         saved: &Saved,

@@ -14,8 +14,8 @@ use crate::model::world::World;
 /// members are on one side. Returns the number of false failures.
 fn false_failures_after_heal(near: usize, seed: u64, switches: Switches) -> u32 {
     let mut world = World::acquainted(seed, 6, switches);
-    for slot in 0..6 {
-        world.slots[slot].side = usize::from(slot < near);
+    for (index, slot) in world.slots[..6].iter_mut().enumerate() {
+        slot.side = usize::from(index < near);
     }
     for viewer in 0..6 {
         for subject in 0..6 {

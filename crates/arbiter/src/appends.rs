@@ -23,7 +23,7 @@ use crate::state::Types;
 
 /// An unanswered request is sent again after this many heartbeats. The follower then hears its leader
 /// before it starts an election, and no request waits for TCP's backoff after an outage.
-const REPEAT_HEARTBEATS: u32 = 5;
+const REPEAT_HEARTBEATS: u32 = 3;
 
 /// Copies of larger entries would fill a slow link, so a heartbeat is sent in their place.
 const REPEATED_BYTES_MAX: usize = 4 << 10;
@@ -44,6 +44,7 @@ struct Waiter {
     reply: oneshot::Sender<Answer>,
     /// `None` until a call has started for it.
     sent: Option<Sent>,
+    second_copy: SecondCopy,
 }
 
 #[derive(Clone, Copy)]
@@ -51,8 +52,23 @@ struct Sent {
     /// The number of the first call whose answer counts.
     first_call: usize,
     last_at: Instant,
-    /// An outage has ended since the last call, which may now wait for TCP's backoff.
-    is_stuck: bool,
+}
+
+/// A large request gets one second copy, if its call seems to wait for TCP's backoff after an outage.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SecondCopy {
+    NotNeeded,
+    Due,
+    Sent,
+}
+
+impl Waiter {
+    fn overtaken_by(&mut self, call: usize) {
+        let is_earlier = self.sent.is_some_and(|sent| sent.first_call < call);
+        if is_earlier && self.second_copy == SecondCopy::NotNeeded {
+            self.second_copy = SecondCopy::Due;
+        }
+    }
 }
 
 impl Appends {
@@ -70,7 +86,8 @@ impl Appends {
     pub(crate) async fn send(&self, request: Append) -> Answer {
         let (reply, answer) = oneshot::channel();
         // If the task has ended, this drops `reply`.
-        let _ = self.0.send(Waiter { request, reply, sent: None });
+        let _ =
+            self.0.send(Waiter { request, reply, sent: None, second_copy: SecondCopy::NotNeeded });
         answer.await.unwrap_or_else(|_| Err(CallError::other("this voter has stopped")))
     }
 }
@@ -109,7 +126,7 @@ async fn run<N: Network>(
             let request = next.request.clone();
             call_count += 1;
             last_call = Instant::now();
-            let sent = Sent { first_call: call_count, last_at: last_call, is_stuck: false };
+            let sent = Sent { first_call: call_count, last_at: last_call };
             calls.push(call(call_count, share(&mut waiters, request, sent)));
             continue;
         }
@@ -121,9 +138,9 @@ async fn run<N: Network>(
             },
             Some((number, request, reply)) = calls.next() => {
                 if reply.is_ok() {
-                    // A heartbeat overtakes one large request on any slow link, but not several calls.
+                    // A heartbeat overtakes one large request on any slow link, but seldom several calls.
                     if number > last_answered + 2 {
-                        waiters.iter_mut().flat_map(|it| &mut it.sent).for_each(|it| it.is_stuck = true);
+                        waiters.iter_mut().for_each(|waiter| waiter.overtaken_by(number));
                     }
                     last_answered = number.max(last_answered);
                 }
@@ -146,9 +163,13 @@ fn share(waiters: &mut [Waiter], mut request: Append, call: Sent) -> Append {
     let mut is_repeated = true;
     for waiter in waiters {
         if is_equal(&waiter.request, &request) {
-            is_repeated &= waiter.sent.is_some_and(|sent| !sent.is_stuck);
+            is_repeated &= waiter.sent.is_some();
+            if waiter.second_copy == SecondCopy::Due {
+                waiter.second_copy = SecondCopy::Sent;
+                is_repeated = false;
+            }
             request.leader_commit = request.leader_commit.max(waiter.request.leader_commit);
-            waiter.sent = Some(Sent { first_call: waiter.sent.unwrap_or(call).first_call, ..call });
+            waiter.sent.get_or_insert(call).last_at = call.last_at;
         }
     }
     let is_large =

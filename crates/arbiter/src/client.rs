@@ -103,7 +103,8 @@ impl Hedging {
         let first_pause = voters.heartbeat.max(*answer_time() * 2);
         let mut last_call = Instant::now();
         let mut next_call = last_call;
-        let deadline = last_call + limit;
+        // Unlike an addition, `sleep` takes any duration.
+        let deadline = tokio::time::sleep(limit).deadline();
         let mut call_count = 0;
 
         loop {

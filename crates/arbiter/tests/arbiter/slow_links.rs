@@ -88,7 +88,9 @@ async fn a_jump_of_the_round_trip_starts_no_election_and_is_no_outage() {
 async fn the_raft_leader_stays_after_a_short_outage_of_all_links() {
     let cluster = Cluster::start(&ABC).await;
     let leader = cluster.leader().await;
-    for outage in (400..2_000).step_by(70).map(Duration::from_millis) {
+    // In between, the followers may agree on an election just after the outage, at their first try.
+    let outages = (10..150).step_by(3).chain((400..2_000).step_by(70));
+    for outage in outages.map(Duration::from_millis) {
         ABC.iter().for_each(|name| cluster.cut(name));
         sleep(outage).await;
         cluster.heal();
@@ -140,6 +142,14 @@ async fn a_request_whose_calls_are_all_stuck_calls_again() {
         };
         assert_eq!(tokio::join!(client.claim(&x), heal).0, Ok(Answer::Granted(token)));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_longest_lease_causes_no_panic() {
+    let cluster = Cluster::start(&ABC).await;
+    let longest = Claim { lease: Duration::MAX, ..claim("g", "x", 1) };
+    let answer = cluster.client("d").claim(&longest).await;
+    assert!(matches!(answer, Ok(Answer::Taken { .. })), "{answer:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
     use crate::assessment::is_sure;
     use crate::show::summary::heading;
-    use crate::show::summary::tests::{member, problem, view};
+    use crate::show::summary::tests::{member, problem, view, with_problems};
     use crate::show::terminal::Terminal;
 
     /// The view of n1, which also lists these members.
@@ -117,7 +117,7 @@ mod tests {
     }
 
     fn troubled(kind: &str) -> View {
-        View { problems: vec![problem(kind, None, ["it is wrong", "mend it"])], ..well() }
+        with_problems(well(), vec![problem(kind, None, ["it is wrong", "mend it"])])
     }
 
     #[test]
@@ -143,11 +143,9 @@ mod tests {
         recovering.members[1].recovering = true;
         let mixed = with(&[("b", "suspect"), ("c", "failed")]);
         let zone = with(&["b", "c", "d", "e"].map(|name| (name, "failed")));
-        let last = View { problems: troubled("isolated").problems, ..with(&[("b", "failed")]) };
-        let cut_off = View {
-            problems: troubled("cut_off").problems,
-            ..with(&[("b", "failed"), ("c", "failed")])
-        };
+        let last = with_problems(with(&[("b", "failed")]), troubled("isolated").problems);
+        let cut_off =
+            with_problems(with(&[("b", "failed"), ("c", "failed")]), troubled("cut_off").problems);
         let split = View { agree: 1, ..well() };
         for (view, tone, end, next) in [
             (well(), Up, "Both members are up", None),

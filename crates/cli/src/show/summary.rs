@@ -213,6 +213,13 @@ pub(crate) mod tests {
         }
     }
 
+    /// The view with these problems, and with the flag that a node sets beside each.
+    pub(crate) fn with_problems(view: View, problems: Vec<Problem>) -> View {
+        let flags = problems.iter().map(|problem| (problem.kind.clone(), true.into()));
+        let condition = serde_json::from_value(serde_json::Value::Object(flags.collect())).ok();
+        View { problems, condition, ..view }
+    }
+
     pub(crate) fn problem(
         kind: &str,
         about: Option<&str>,
@@ -293,7 +300,7 @@ pub(crate) mod tests {
         let text = ["this node has no contact with any other member", "check its network"];
         let problems = vec![problem("isolated", None, text)];
         let isolated =
-            View { problems, ..view(vec![member("n1", "alive"), member("n2", "alive")]) };
+            with_problems(view(vec![member("n1", "alive"), member("n2", "alive")]), problems);
         let expected = "ISOLATED  n1 has no contact with any other member of the cluster shop\n  next: check its network";
         assert_eq!(heading(&isolated, &Terminal::PLAIN), expected);
         let last = View { live: 1, ..isolated };

@@ -109,7 +109,7 @@ impl Trust {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::show::summary::tests::{member, problem, view};
+    use crate::show::summary::tests::{member, problem, view, with_problems};
 
     /// The view of n1 with this many live members.
     fn of(count: usize) -> View {
@@ -121,7 +121,7 @@ mod tests {
         let unreachable = MemberView { unreachable: true, ..member("n2", "alive") };
         for view in [
             View { joined: false, ..of(2) },
-            View { problems: vec![problem("isolated", None, ["", ""])], ..of(2) },
+            with_problems(of(2), vec![problem("isolated", None, ["", ""])]),
             view(vec![member("n1", "left"), member("n2", "alive")]),
             view(vec![member("n1", "alive"), unreachable]),
         ] {
@@ -135,7 +135,7 @@ mod tests {
             [(&["backing_off"][..], true), (&["backing_off", "isolated"], false)]
         {
             let problems = kinds.iter().map(|kind| problem(kind, None, ["", ""])).collect();
-            let mut view = View { joined: false, problems, ..of(3) };
+            let mut view = with_problems(View { joined: false, ..of(3) }, problems);
             view.members[0].status = "failed".to_owned();
             assert_eq!(Trust::default().check(&view, Instant::now()).is_ok(), is_trusted);
         }

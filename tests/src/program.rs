@@ -31,8 +31,8 @@ pub fn example(package: &str, name: &str) -> PathBuf {
 /// directory of the test's profile.
 fn build(path: &str, flags: &[&str]) -> PathBuf {
     let test = std::env::current_exe().expect("the test binary has a path");
-    // target/<profile>/deps/<test>
-    let profile = test.parent().and_then(Path::parent).expect("a target directory");
+    // target/<profile>/build/<package>/<hash>/out/<test>
+    let profile = test.ancestors().nth(5).expect("a target directory");
     let program = profile.join(path);
     if is_fresh(&program, &Path::new(env!("CARGO_MANIFEST_DIR")).join("..")) {
         return program;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cargo bench -p headcount-swim --bench hot_path
-//! valgrind --tool=cachegrind --cache-sim=no target/release/deps/hot_path-<hash> [name] [times]
+//! valgrind --tool=cachegrind --cache-sim=no <the binary that cargo names> [name] [times]
 //! ```
 //! Prints the wall time of each step. Instruction counts do not depend on the load of the machine:
 //! count those of a run, and subtract those of a run with 0 times.

@@ -4,7 +4,7 @@
 //! cargo bench -p headcount-swim --bench idle -- [nodes] [virtual seconds]
 //! ```
 //! Prints the wall time per node and virtual second, including the event queue. On a busy machine,
-//! count instructions instead: `perf stat -e instructions:u target/release/deps/idle-<hash> 128
+//! count instructions instead: `perf stat -e instructions:u <the binary that cargo names> 128
 //! 60`, and subtract those of a run with 0 seconds.
 
 #![allow(clippy::print_stdout, reason = "a program for the terminal")]

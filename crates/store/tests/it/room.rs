@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
 use headcount_state::Time;
-use headcount_store::{Error, Limits, MapName, Store};
+use headcount_store::{Error, Limits, MapName, Message, SharedEntry, Store, Update};
 
 use crate::pair::{fetch, pair};
 
@@ -62,4 +62,23 @@ fn an_entry_of_full_shared_maps_can_be_replaced_but_cannot_grow() {
     // The map name, the key and the overhead take 36 bytes.
     assert_eq!([put(vec![1; 964]), put(vec![2; 964])], [Ok(true), Ok(true)]);
     assert_eq!(put(vec![3; 965]), Err(Error::Shared { bytes: 1_001, max: 1_000 }));
+}
+
+#[test]
+fn maps_that_are_over_their_limit_take_a_write_that_adds_no_bytes() {
+    let (mut owner, _) = pair(Limits { shared_bytes: 1_000, ..Limits::default() });
+    let map = MapName { name: "map".into(), lifetime_s: 0 };
+    let value = Some(vec![0; 900].into());
+    let entry = |key: &str| SharedEntry {
+        map: map.clone(),
+        key: key.into(),
+        written_ms: 1,
+        value: value.clone(),
+    };
+    let updates = ["k", "l"].map(|key| Update::Entry(entry(key))).into();
+    owner.answer_at(Time::ZERO, &Message { updates, ..Message::default() });
+
+    let mut put = |bytes| owner.put(Time::ZERO, &map, "k", Some(vec![1; bytes].into()), None);
+    assert_eq!([put(900), put(800)], [Ok(true), Ok(true)]);
+    assert_eq!(put(801), Err(Error::Shared { bytes: 1_773, max: 1_000 }));
 }

@@ -45,6 +45,11 @@ crates/node/src
     presence transport
     base
 
+crates/node/src/store
+    first_sync map saving task
+    behind compare delivery flush members refresh session topic
+    downloads initial link status
+
 crates/node/src/diagnosis
     watchers
     rules

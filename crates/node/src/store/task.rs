@@ -51,10 +51,12 @@ impl StoreTask {
         let mut ready_since = None;
         let mut catching_up_since = None;
         let mut followed = None;
+        let mut status_due = self.store.next_status_change();
 
         loop {
             let due = self.store.lock().poll_timeout();
             let latest = Instant::now() + pause;
+            let latest = status_due.map_or(latest, |at: Instant| at.min(latest));
             let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
             let now = || self.store.inner.clock.now();
             let mut merged_updates = 0;
@@ -123,6 +125,11 @@ impl StoreTask {
             pause =
                 if lag.is_some() || may_lack_keys || is_fetching { CHECK_INTERVAL } else { IDLE };
             lagging.set(behind::problem(&self.name, lag, progress, catching_up));
+
+            // First, so that no change falls between the two.
+            status_due = self.store.next_status_change();
+            self.store.start_comparisons();
+            self.store.publish_status();
 
             // The next step is due at once, and the protocol may run on this thread.
             if merged_updates >= LARGE_PAGE_UPDATES || self.store.lock().has_expired_entries(now) {

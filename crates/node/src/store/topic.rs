@@ -6,7 +6,10 @@ use headcount_store::{Error, Published, Subscription};
 use headcount_swim::Member;
 use tokio::time::{Instant, sleep};
 
-use crate::store::{Changes, LOOK_INTERVAL, Store, process};
+use crate::store::{Changes, Store, process};
+
+/// How often a caller looks whether a peer has confirmed a message.
+const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pause between requests for a confirmation doubles up to this, so that they add little to the
 /// load of busy peers.

@@ -90,12 +90,8 @@ impl MapFeed {
     pub(super) fn new(map: SharedMap) -> MapFeed {
         let store = map.store().clone();
         let synchronized = Box::pin(async move {
-            while !store.is_synchronized() {
-                // This also starts the comparisons with the peers.
-                store.first_sync().await;
-                if !store.is_synchronized() {
-                    sleep(SYNC_INTERVAL).await;
-                }
+            if !store.synchronized().await {
+                std::future::pending().await
             }
         });
         MapFeed {

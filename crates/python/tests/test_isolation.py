@@ -52,7 +52,7 @@ async def test_a_node_that_has_not_joined_owns_no_key_and_sets_no_default():
         await node.start()
         assert answers(node) == ("joining", 0, 0)
         flags = node.store.map("flags")
-        with pytest.raises(headcount.NotSynchronizedError, match="complete"):
+        with pytest.raises(headcount.NotSynchronizedError, match=r"complete.*forget"):
             flags.setdefault("a", b"default")
         flags["b"] = b"own"
         assert (flags.setdefault("b", b"default"), list(flags)) == (b"own", ["b"])

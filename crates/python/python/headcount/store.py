@@ -96,7 +96,7 @@ class SharedMap(MutableMapping[str, bytes]):
             if key not in self and not self._native.is_synchronized():
                 raise NotSynchronizedError(
                     f"this node does not have the cluster's data, so it cannot tell whether {key!r} exists; "
-                    "wait for store.complete() first, or see node.problems"
+                    "wait for store.complete() first, or forget() the peers that will not return; see node.problems"
                 )
         return super().setdefault(key, default)
 
@@ -202,7 +202,10 @@ class Store(_BaseStore[AsyncSharedMap]):
     _map_type = AsyncSharedMap
 
     async def complete(self) -> None:
-        """Wait until this node has its peers' keys and shared maps. In a new cluster that takes up to ten seconds."""
+        """Wait until this node has its peers' keys and shared maps. In a new cluster that takes up to ten seconds.
+
+        A restarted node that hears none of its peers waits until one answers or you forget them, so use a timeout.
+        """
         await result(self._native.complete())
 
     async def spread(self, revision: int, *, timeout: float = 5.0) -> list[str]:
@@ -216,7 +219,10 @@ class BlockingStore(_BaseStore[BlockingSharedMap]):
     _map_type = BlockingSharedMap
 
     def complete(self, *, timeout: float | None = None) -> None:
-        """Wait until this node has its peers' keys and shared maps. In a new cluster that takes up to ten seconds."""
+        """Wait until this node has its peers' keys and shared maps. In a new cluster that takes up to ten seconds.
+
+        A restarted node that hears none of its peers waits until one answers or you forget them, so use a timeout.
+        """
         result_blocking(self._native.complete(), timeout)
 
     def spread(self, revision: int, *, timeout: float = 5.0) -> list[str]:

@@ -50,6 +50,12 @@ crates/node/src/store
     behind compare delivery flush members refresh session topic
     downloads initial link status
 
+crates/node/src/store/saving
+    schedule
+    saver
+    check restore
+    file
+
 crates/node/src/diagnosis
     watchers
     rules

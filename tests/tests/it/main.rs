@@ -62,6 +62,8 @@ mod released;
 mod rolling_upgrade;
 #[cfg(all(feature = "release-tests", target_os = "linux"))]
 mod routines;
+#[cfg(all(feature = "system-tests", target_os = "linux"))]
+mod saved_maps;
 #[cfg(feature = "system-tests")]
 mod seed_names;
 #[cfg(feature = "system-tests")]

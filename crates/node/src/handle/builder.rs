@@ -31,6 +31,7 @@ pub struct Builder {
     pub(crate) load: Option<u8>,
     pub(crate) event_buffer: usize,
     pub(crate) store_bytes: usize,
+    pub(crate) shared_bytes: usize,
     pub(crate) initial_keys: InitialKeys,
     pub(crate) agent_store: Option<Store>,
     pub(crate) voters: Option<Vec<String>>,
@@ -74,6 +75,7 @@ impl Builder {
             load: None,
             event_buffer: 1_024,
             store_bytes: Limits::default().member_bytes,
+            shared_bytes: Limits::default().shared_bytes,
             initial_keys: InitialKeys::default(),
             agent_store: None,
             voters: None,
@@ -423,6 +425,12 @@ impl Builder {
     /// overhead. All nodes must have the same limit.
     pub fn store_bytes(mut self, bytes: usize) -> Builder {
         self.store_bytes = bytes;
+        self
+    }
+
+    /// For tests: the limit of all shared maps. Remembered deletions get a quarter as much.
+    pub(crate) fn shared_bytes(mut self, bytes: usize) -> Builder {
+        self.shared_bytes = bytes;
         self
     }
 

@@ -3,6 +3,7 @@
 //! The store's task publishes after each of its steps. So whoever changes a part of the status must
 //! wake that task.
 
+use headcount_store::SavedCopy;
 use headcount_swim::Found;
 
 use crate::store::Store;
@@ -16,7 +17,8 @@ pub(super) struct Status {
     /// See [`Store::is_sole`].
     pub(super) is_sole: bool,
     pub(super) found: Found,
-    pub(super) is_restoring: bool,
+    pub(super) has_doubt: bool,
+    pub(super) saved_copy: SavedCopy,
     /// Counts the restarts of the catch-up.
     pub(super) catch_ups: u64,
     pub(super) has_caught_up: bool,
@@ -26,6 +28,17 @@ pub(super) struct Status {
     pub(super) may_synchronize_soon: bool,
     /// Whether a caller has asked for comparisons with the peers in this catch-up.
     pub(super) wants_comparisons: bool,
+}
+
+impl Status {
+    pub(super) fn is_released(&self) -> bool {
+        self.saved_copy == SavedCopy::Released
+    }
+
+    /// Whether the store has its cluster's data at this moment, as far as this node can know.
+    pub(super) fn is_current(&self) -> bool {
+        self.is_synchronized && self.is_released() && !self.has_doubt
+    }
 }
 
 impl Store {

@@ -17,7 +17,8 @@ use headcount_state::{MemberId, Time};
 use crate::message::{Message, Sample, Update};
 use crate::news::{Builder, HELD_BYTES};
 use crate::rules::holds;
-use crate::store::Store;
+use crate::shared::SharedEntry;
+use crate::store::{SavedCopy, Store};
 
 /// The newest sample stands for this many changes, and each further one for half as many more.
 const FIRST_STRETCH: u64 = 32;
@@ -155,6 +156,7 @@ impl Store {
     /// Remembers the samples of a peer that this member lacks.
     pub(super) fn note_samples(&mut self, peer: MemberId, samples: &[Sample], is_news: bool) {
         if samples.is_empty()
+            || self.saved_copy == SavedCopy::Loading
             || !self.exchange.peers.contains(peer)
             || !holds!(self.rules, pulls_changes)
         {
@@ -218,7 +220,9 @@ impl Store {
     pub(super) fn changes_after(&self, after: u64) -> Message {
         let mut page = Builder::new(PAGE_BYTES);
         let mut reached = self.last_change;
-        for (change, entry) in self.shared.changed_after(after) {
+        let is_sent =
+            |entry: &SharedEntry| !(self.is_withholding() && self.is_withheld(entry.id()));
+        for (change, entry) in self.shared.changed_after(after).filter(|(_, it)| is_sent(it)) {
             let fits = if entry.len() <= INLINE_BYTES_MAX {
                 page.push_unless_full(Update::Entry(entry.clone()))
             } else {

@@ -38,7 +38,8 @@ impl Store {
             }
             Item::Entry(id) => {
                 let entry = self.shared.get(id)?;
-                theirs.lacks(&entry.held()).then(|| Update::Entry(entry.clone()))
+                let is_sent = theirs.lacks(&entry.held()) && !self.is_withheld(id);
+                is_sent.then(|| Update::Entry(entry.clone()))
             }
         }
     }

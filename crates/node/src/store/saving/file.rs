@@ -35,6 +35,10 @@ impl Header {
     pub(super) fn new(cluster: &str, keys: &[String]) -> Header {
         Header { maps_version: VERSION, cluster: cluster.to_owned(), keys: keys.to_vec() }
     }
+
+    pub(super) fn has_one_of(&self, keys: &[String]) -> bool {
+        self.keys.iter().any(|key| keys.contains(key))
+    }
 }
 
 /// What is at the path of a maps file.
@@ -55,8 +59,8 @@ pub(super) struct MapFile {
     end: Option<u64>,
     /// Why the file has more than the node restores, which the next write would destroy.
     pub(super) must_be_kept: Option<&'static str>,
-    /// Whether its timestamps are too far ahead of the node's clock to merge it yet.
-    pub(super) awaits_clock: bool,
+    /// Whether its timestamps are too far ahead of the node's clock to load it at once.
+    pub(super) is_ahead: bool,
 }
 
 impl MapFile {
@@ -88,7 +92,7 @@ impl MapFile {
                 header,
                 end: None,
                 must_be_kept: None,
-                awaits_clock: false,
+                is_ahead: false,
             }),
         })
     }
@@ -110,7 +114,7 @@ impl MapFile {
         let end = Some(draft.file.stream_position()?);
         let file = draft.commit()?;
         let _ = replace::sync_folder_of(path);
-        Ok(Some(MapFile { file, header, end, must_be_kept: None, awaits_clock: false }))
+        Ok(Some(MapFile { file, header, end, must_be_kept: None, is_ahead: false }))
     }
 
     /// The size up to the last whole page, once the file has been read.

@@ -1,10 +1,10 @@
 //! Random histories of writes to a shared map, cuts, slow links, rolling restarts and full stops.
-//! Every host has a state file.
+//! Every host has a state file, and remembers only a few hundred deletions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use headcount::internal::{NodeInternals, StoreInternals};
+use headcount::internal::{BuilderInternals, NodeInternals, StoreInternals};
 use headcount::store::SharedMap;
 use headcount::testing::Cluster;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -13,6 +13,7 @@ use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::horizons::{SHARED_BYTES, forget_deletions};
 use super::{LEAVE, SECOND, SETTLE, address, crash};
 use crate::histories::in_virtual_time;
 
@@ -67,13 +68,19 @@ impl World {
     async fn start(&mut self, host: &str) {
         let seeds = (1..=self.hosts.len() as u8).map(address);
         let file = self.folder.path().join(host);
-        self.cluster.add(host, |it| it.seeds(seeds).state_file(file)).await;
+        self.cluster
+            .add(host, |it| it.seeds(seeds).state_file(file).shared_bytes(SHARED_BYTES))
+            .await;
+    }
+
+    async fn leave(&mut self, host: &str) {
+        self.cluster.node(host).leave_keeping_maps(LEAVE).await;
+        self.cluster.kill(host).await;
     }
 
     async fn stop(&mut self, host: &'static str) {
         if !(self.has_kills && self.rng.random_bool(0.6)) {
-            self.cluster.node(host).leave_keeping_maps(LEAVE).await;
-            return self.cluster.kill(host).await;
+            return self.leave(host).await;
         }
 
         crash(&mut self.cluster, self.folder.path(), host).await;
@@ -129,7 +136,8 @@ impl World {
     async fn step(&mut self) {
         let hosts = self.shuffled();
         let (one, other) = hosts.split_at(self.rng.random_range(1..=hosts.len()));
-        match self.rng.random_range(0..7) {
+        match self.rng.random_range(0..10) {
+            7..10 if !other.is_empty() => self.outdate_files(one, other).await,
             0 => self.cluster.cut(one, other),
             1 => self.cluster.delay(SECOND / self.rng.random_range(4..50), one, &hosts),
             2 => self.cluster.heal(),
@@ -160,6 +168,69 @@ impl World {
             }
         }
         self.write_and_wait().await;
+    }
+
+    /// The hosts `away` miss deletions, which the others then forget. Then they return.
+    async fn outdate_files(&mut self, staying: &[&'static str], away: &[&'static str]) {
+        // A running member that misses a forgotten deletion brings the entry back.
+        self.cluster.heal();
+        self.cluster.agreement().await;
+        sleep(SETTLE).await;
+        for host in away {
+            self.leave(host).await;
+        }
+        for _ in 0..3 {
+            self.write().await;
+        }
+        sleep(SETTLE).await;
+        forget_deletions(self.cluster.node(staying[0]));
+        sleep(SETTLE).await;
+
+        let (mut first, mut then) = (away, &[][..]);
+        let mut pause = Duration::ZERO;
+        let all = self.shuffled();
+        match self.rng.random_range(0..4) {
+            // Their network comes up late.
+            0 => {
+                self.cluster.cut(away, &all);
+                pause = SECOND * 7;
+            }
+            // All hosts start together, or an old one starts first.
+            case @ (1 | 2) => {
+                for host in staying {
+                    self.leave(host).await;
+                }
+                let others = Vec::from_iter(staying.iter().chain(&away[1..]).copied());
+                if case == 1 {
+                    first = &all;
+                } else {
+                    self.start(away[0]).await;
+                    sleep(SECOND * 12).await;
+                    for host in others {
+                        self.start(host).await;
+                    }
+                    first = &[];
+                }
+            }
+            // The others crash during the catch-up.
+            _ => {
+                self.cluster.delay(SECOND / 20, away, staying);
+                pause = SECOND.mul_f64(self.rng.random());
+                then = staying;
+            }
+        }
+        for host in first {
+            self.start(host).await;
+        }
+        sleep(pause).await;
+        for host in then {
+            crash(&mut self.cluster, self.folder.path(), host).await;
+        }
+        for host in then {
+            self.start(host).await;
+        }
+        self.cluster.heal();
+        sleep(SETTLE).await;
     }
 
     /// Each entry must have the last write that must hold, or a later one.

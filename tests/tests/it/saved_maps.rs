@@ -1,0 +1,61 @@
+//! The maps file of real agents: the traffic of a restart.
+
+#![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
+
+use std::fs;
+use std::path::Path;
+
+use headcount_tests::{Agent, eventually, headcount, in_namespace};
+
+/// Starts an agent that keeps its files in `folder`, and waits until it has the data.
+fn start(name: &str, folder: &Path, seeds: &[&str]) -> Agent {
+    let state = folder.join(name);
+    let agent = Agent::start_with(name, seeds, &["--state", state.to_str().unwrap()]);
+    eventually("it is ready", || agent.request("GET", "/readyz", "").0 == 200);
+    agent
+}
+
+fn stop(mut agent: Agent) {
+    agent.signal("TERM");
+    agent.wait();
+}
+
+fn entries(agent: &Agent) -> u64 {
+    let maps = agent.get("/v1/maps");
+    maps.as_array().unwrap().iter().map(|map| map["entries"].as_u64().unwrap()).sum()
+}
+
+fn put(agent: &Agent, keys: std::ops::Range<u64>, bytes: usize) {
+    for key in keys {
+        assert_eq!(agent.send("PUT", &format!("/v1/maps/m/{key}"), &"x".repeat(bytes)).0, 204);
+    }
+}
+
+#[test]
+fn a_restart_with_a_current_file_of_10_mb_moves_under_100_kb() {
+    in_namespace("a_restart_with_a_current_file_of_10_mb_moves_under_100_kb", |_| {
+        let sent_bytes = || -> u64 {
+            let text = fs::read_to_string("/sys/class/net/lo/statistics/tx_bytes").unwrap();
+            text.trim().parse().unwrap()
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let a = start("a", folder.path(), &[]);
+        let b = start("b", folder.path(), &[&a.gossip]);
+        put(&a, 0..5_000, 2_000);
+        eventually("b has the entries", || entries(&b) == 5_000);
+        stop(b);
+        // A datagram finds fewer differences.
+        put(&a, 5_000..5_030, 1);
+
+        // The requests of this test use a socket, so that only the agents use the interface.
+        let (state, socket) = (folder.path().join("b"), folder.path().join("b.socket"));
+        let [state, socket] = [&state, &socket].map(|path| path.to_str().unwrap());
+        let before = sent_bytes();
+        let b = Agent::start_with("b", &[&a.gossip], &["--state", state, "--socket", socket]);
+        let agent = format!("unix:{socket}");
+        let list = || headcount(&["state", "maps", "--json", "--agent", &agent]).json();
+        eventually("b shows all entries", || list()[0]["entries"] == 5_030);
+        let moved = sent_bytes() - before;
+        assert!(moved < 100_000, "{moved} bytes\n{}", b.log());
+    });
+}

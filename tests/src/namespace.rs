@@ -80,6 +80,12 @@ impl Namespace {
         run("mount", &["-t", "tmpfs", "tmpfs", "/run"]).expect("root may mount");
     }
 
+    /// Mounts an empty disk of this size in place of `/run`, for this test and its processes.
+    pub fn small_run_directory(&self, kib: u32) {
+        let options = format!("size={kib}k,mode=700");
+        run("mount", &["-t", "tmpfs", "-o", &options, "tmpfs", "/run"]).expect("root may mount");
+    }
+
     /// Replaces `/etc/resolv.conf`, for this test and the processes that it starts.
     pub fn set_resolv_conf(&self, text: &str) {
         let file = tempfile::NamedTempFile::new().expect("a file");

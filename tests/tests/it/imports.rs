@@ -55,6 +55,7 @@ crates/node/src/store/saving
     saver
     check restore
     file
+    room
 
 crates/node/src/diagnosis
     watchers

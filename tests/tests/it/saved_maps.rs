@@ -1,4 +1,4 @@
-//! The maps file of real agents: the traffic of a restart.
+//! The maps file of real agents: the traffic of a restart, and a small disk.
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
@@ -57,5 +57,32 @@ fn a_restart_with_a_current_file_of_10_mb_moves_under_100_kb() {
         eventually("b shows all entries", || list()[0]["entries"] == 5_030);
         let moved = sent_bytes() - before;
         assert!(moved < 100_000, "{moved} bytes\n{}", b.log());
+    });
+}
+
+#[test]
+fn the_maps_leave_as_much_room_free_as_their_file_takes() {
+    in_namespace("the_maps_leave_as_much_room_free_as_their_file_takes", |namespace| {
+        namespace.small_run_directory(3 << 10);
+        let folder = Path::new("/run");
+        let assert_room = || {
+            let disk = rustix::fs::statvfs(folder).unwrap();
+            let file_bytes = folder.join("a.maps").metadata().unwrap().len();
+            assert!(disk.f_bavail * disk.f_frsize >= file_bytes, "{file_bytes} bytes");
+        };
+        let save = |a: &Agent| a.send("PUT", "/v1/maps/m/small?wait=true", "1").0;
+        let a = start("a", folder, &[]);
+        put(&a, 0..24, 50_000);
+        eventually("1.2 MB fit", || save(&a) == 204);
+        put(&a, 24..80, 50_000);
+        assert_eq!(save(&a), 202, "4 MB do not");
+        stop(a);
+        assert_room();
+
+        let a = start("a", folder, &[]);
+        assert!(entries(&a) >= 25);
+        eventually("the file still takes a write", || save(&a) == 204 || entries(&a) > 25);
+        stop(a);
+        assert_room();
     });
 }

@@ -13,6 +13,7 @@ use headcount_wire::{decode_store_message, encode_store_message};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::room;
 use crate::files::replace::{self, Draft};
 
 const VERSION: u32 = 1;
@@ -162,6 +163,8 @@ impl MapFile {
     /// Copies the file to `PATH.unused-N`, and returns that name. A rename would leave the
     /// whole pages without a file until the next save.
     pub(super) fn keep_copy(&mut self, path: &Path) -> io::Result<PathBuf> {
+        let bytes = self.file.metadata()?.len();
+        room::check(&self.file, bytes, bytes)?;
         let copy =
             |unused: &Path| fs::copy(path, unused).and_then(|_| File::open(unused)?.sync_all());
         replace::keep_as_unused(path, copy).inspect(|_| self.must_be_kept = None)
@@ -175,8 +178,9 @@ impl MapFile {
         self.find_end()?;
         self.file.set_len(self.bytes())?;
         self.file.seek(SeekFrom::End(0))?;
-        let result = write(&mut self.file)?;
-        self.file.sync_data()?;
+        let result = write(&mut self.file).and_then(|it| self.file.sync_data().map(|()| it));
+        // The next append would overwrite these pages, so they would only take room.
+        let result = result.inspect_err(|_| _ = self.file.set_len(self.bytes()))?;
         self.end = Some(self.file.stream_position()?);
         Ok(result)
     }
@@ -187,10 +191,16 @@ fn page_head(page: &[u8]) -> Vec<u8> {
     [&len.to_le_bytes()[..], &(!len).to_le_bytes(), &xxh3_64(page).to_le_bytes()].concat()
 }
 
-/// Returns the size of the page in the file.
-pub(super) fn write_page(file: &mut impl Write, page: &Message) -> io::Result<usize> {
+fn encode_page(page: &Message) -> Vec<u8> {
     let page = encode_store_message(page);
-    let bytes = [page_head(&page), page].concat();
+    [page_head(&page), page].concat()
+}
+
+/// Returns the size of the page in the file. Fails if the disk would have too little room left.
+pub(super) fn write_page(file: &mut File, page: &Message) -> io::Result<usize> {
+    let bytes = encode_page(page);
+    let file_bytes = file.stream_position()? + bytes.len() as u64;
+    room::check(file, bytes.len() as u64, file_bytes)?;
     file.write_all(&bytes).map(|()| bytes.len())
 }
 
@@ -225,9 +235,8 @@ mod tests {
 
     /// A file with two pages, and the size of one.
     fn sample() -> (Vec<u8>, usize) {
-        let mut bytes = HEADER.to_vec();
-        let sizes = ["a", "b"].map(|key| write_page(&mut bytes, &page(key)).unwrap());
-        (bytes, sizes[0])
+        let [a, b] = ["a", "b"].map(|key| encode_page(&page(key)));
+        ([HEADER, &a, &b].concat(), a.len())
     }
 
     /// The number of pages, and whether the file is damaged. `None` if it is unusable.

@@ -112,5 +112,6 @@ kinds! {
         StaleTicket => "stale_ticket",
         VoterLeft => "voter_left",
         DoubtfulFile => "doubtful_file",
+        MapsSetAside => "maps_set_aside",
     }
 }

@@ -91,7 +91,7 @@ impl<'a> Schedule<'a> {
             let times = [
                 is_paused.then_some(self.next_save),
                 decision_at.filter(|_| is_restoring),
-                (saver.has_file() && !is_paused).then_some(self.next_look),
+                (saver.watches_files() && !is_paused).then_some(self.next_look),
             ];
             let next = times.into_iter().flatten().min();
             let changed = async {
@@ -150,7 +150,7 @@ impl<'a> Schedule<'a> {
         if self.has_failed || saver.has_work(store) || saver.is_outdated(store, saving) {
             return Some(Due::Save);
         }
-        (saver.has_file() && now >= self.next_look).then_some(Due::Look)
+        (saver.watches_files() && now >= self.next_look).then_some(Due::Look)
     }
 
     pub(super) fn pause(&mut self, has_saved: bool, began: Instant, has_failed: bool) {

@@ -28,6 +28,40 @@ impl KeyValue {
         let member = member.map(Name::to_string);
         KeyValue { member, key: key.to_owned(), value: text, value_base64 }
     }
+
+    /// The value, in either form.
+    pub(crate) fn bytes(&self) -> Result<Vec<u8>, String> {
+        match (&self.value, &self.value_base64) {
+            (Some(text), None) => Ok(text.clone().into_bytes()),
+            (None, Some(encoded)) => {
+                let decoded = BASE64_STANDARD.decode(encoded);
+                decoded.map_err(|error| format!("value_base64 is not Base64 ({error}); correct it"))
+            }
+            _ => Err("it needs one value; set either value or value_base64".to_owned()),
+        }
+    }
+}
+
+/// Entries to write to a shared map.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EntryBatch {
+    /// The entries, as a list of the map has them.
+    pub(crate) entries: Vec<KeyValue>,
+}
+
+/// The state of an agent's writes to shared maps after a batch.
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+pub(crate) struct BatchOutcome {
+    /// Why a crash of this agent may lose some of its writes. `null` if all writes of this process are
+    /// safe.
+    pub(crate) warning: Option<String>,
+    /// Whether they are still on their way, so that a later request may find them safe.
+    pub(crate) delivering: bool,
+    /// Changes when the agent restarts.
+    pub(crate) process: String,
+    /// The remaining capacity of all shared maps.
+    pub(crate) room_bytes: usize,
 }
 
 /// A shared map.

@@ -305,3 +305,50 @@ fn from_the_start_of_its_leave_an_agent_is_not_ready_and_confirms_no_map_write()
     }
     assert_eq!(b.send("GET", "/v1/maps/m/k", ""), (200, "v".to_owned()));
 }
+
+fn import(agent: &Agent, list: &Value) -> headcount_tests::Finished {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, list.to_string()).expect("written");
+    let path = file.path().to_str().expect("text");
+    headcount(&["state", "import", "--map", "m", path, "--agent", &agent.http])
+}
+
+#[test]
+fn an_import_keeps_other_entries_and_succeeds_only_when_its_own_are_safe() {
+    let a = Agent::start("a", &[]);
+    run(&a, &["set", "other", "1", "--map", "m"]);
+    let binary = json!({"key": "binary", "value": null, "value_base64": "/wA="});
+    let list = json!([binary, {"key": "text", "value": "2"}]);
+    let alone = import(&a, &list);
+    assert!(alone.code == Some(1) && alone.stderr.contains("only host"), "{}", alone.stderr);
+
+    let b = Agent::start("b", &["--seed", &a.gossip]);
+    eventually("b has joined", || {
+        b.request("GET", "/readyz", "").0 == 200 && a.members().len() == 2
+    });
+    eventually("it is safe", || import(&a, &list).stdout == "imported 2 keys\n");
+    a.kill();
+    let all = json!([binary, {"key": "other", "value": "1"}, {"key": "text", "value": "2"}]);
+    assert_eq!(b.get("/v1/maps/m"), all);
+}
+
+#[test]
+fn an_import_writes_nothing_if_an_entry_or_the_total_size_is_wrong() {
+    let a = Agent::start("a", &[]);
+    let entry = |key: &str, bytes| json!({"key": key, "value": "x".repeat(bytes)});
+    let too_many = Vec::from_iter((0..1_024).map(|key| entry(&key.to_string(), 65_536)));
+    for (last, hint) in [
+        (vec![entry("", 1)], "entry 2: the key has 0 bytes"),
+        (vec![entry("k", 65_537)], "65537 bytes"),
+        (vec![entry("first", 1)], "appears twice"),
+        (vec![json!({"key": "k"})], "needs one value"),
+        (vec![json!({"key": "k", "value_base64": "?"})], "not Base64"),
+        (vec![json!({"member": "a", "key": "k", "value": ""})], "--map"),
+        (vec![json!(7)], "state list"),
+        (too_many, "have room for 67108864"),
+    ] {
+        let refused = import(&a, &[vec![entry("first", 1)], last].concat().into());
+        assert!(refused.code == Some(2) && refused.stderr.contains(hint), "{}", refused.stderr);
+    }
+    assert_eq!(a.get("/v1/maps"), json!([]));
+}

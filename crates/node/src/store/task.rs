@@ -170,7 +170,7 @@ impl StoreTask {
     }
 
     fn full_maps(&self) -> Option<Problem> {
-        let room = self.store.lock().shared_room_bytes();
+        let room = self.store.map_room_bytes();
         (room < MAPS_ROOM_MIN_BYTES).then(|| {
             let message = format!(
                 "the shared maps have room for only {} KiB more, and refuse writes beyond that",

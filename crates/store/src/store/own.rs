@@ -17,6 +17,27 @@ pub struct Batch {
     changes: BTreeMap<Key, (Option<Bytes>, Option<Duration>)>,
 }
 
+impl Limits {
+    /// Validates one key and its value, without checking the total size.
+    #[doc(hidden)]
+    pub fn check(&self, key: &str, value: Option<&Bytes>) -> Result<(), Error> {
+        if !(1..=Limits::KEY_BYTES).contains(&key.len()) {
+            return Err(Error::Key(key.len()));
+        }
+        if key.chars().any(is_control) {
+            return Err(Error::Control);
+        }
+        let (bytes, max) = (value.map_or(0, Bytes::len), self.value_bytes);
+        if bytes > max { Err(Error::Value { key: key.to_owned(), bytes, max }) } else { Ok(()) }
+    }
+
+    /// What an entry of a shared map counts towards [`Limits::shared_bytes`].
+    #[doc(hidden)]
+    pub fn entry_bytes(map: &str, key: &str, value: Option<&Bytes>) -> usize {
+        map.len() + size(key, value)
+    }
+}
+
 impl Batch {
     /// Sets the value of a key.
     pub fn set(&mut self, key: impl Into<Key>, value: impl Into<Bytes>) -> &mut Batch {
@@ -138,7 +159,7 @@ impl Store {
     /// [`Error::TooFast`] after 64 messages in five seconds. [`Error`] if the topic, the message or
     /// all keys of this member are too long.
     pub fn publish(&mut self, now: Time, topic: &str, content: &[u8]) -> Result<(), Error> {
-        self.check_entry(topic, None)?;
+        self.limits.check(topic, None)?;
         let (key, value) = self.sent.next(now, self.own.instance, topic, content)?;
         let mut batch = Batch::default();
         batch.set(key, value);
@@ -170,18 +191,6 @@ impl Store {
         }
     }
 
-    /// Validates one key and its value, without checking the total size.
-    pub(super) fn check_entry(&self, key: &str, value: Option<&Bytes>) -> Result<(), Error> {
-        if !(1..=Limits::KEY_BYTES).contains(&key.len()) {
-            return Err(Error::Key(key.len()));
-        }
-        if key.chars().any(is_control) {
-            return Err(Error::Control);
-        }
-        let (bytes, max) = (value.map_or(0, Bytes::len), self.limits.value_bytes);
-        if bytes > max { Err(Error::Value { key: key.to_owned(), bytes, max }) } else { Ok(()) }
-    }
-
     /// Checks a batch against the limits. If needed, extends the batch to delete old messages until
     /// it fits.
     fn make_room(&self, now: Time, batch: &mut Batch, is_message: bool) -> Result<(), Error> {
@@ -191,7 +200,7 @@ impl Store {
         // A batch that only deletes must always be possible.
         let (mut sets_any, mut sets_unreserved) = (false, false);
         for (key, (value, _)) in &batch.changes {
-            self.check_entry(key, value.as_ref())?;
+            self.limits.check(key, value.as_ref())?;
             let (old, new) = (bytes_of(key, own.get(key)), bytes_of(key, value.as_ref()));
             total = total + new - old;
             sets_any |= value.is_some();

@@ -1,6 +1,8 @@
 //! `headcount state`: the keys that members write for all others, and shared maps, which any member
 //! writes.
 
+mod import;
+
 use std::io::{Read, Write};
 use std::time::Duration;
 
@@ -28,7 +30,7 @@ const BLOCK_KEYS: usize = 2_048;
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Lists the keys of all live members, or of a shared map
-    List(ListArgs),
+    List(SnapshotArgs),
     /// Lists the shared maps
     Maps(MapsArgs),
     /// Prints the value of a key
@@ -43,6 +45,11 @@ pub(crate) enum Command {
     Delete(DeleteArgs),
     /// Prints the keys, and then each change, until Ctrl-C
     Watch(ListArgs),
+    /// Writes the output of `state list --json` to a shared map
+    ///
+    /// Checks all entries and their total size first. Deletes nothing, and restarts the lifetime of
+    /// each entry. Exits with 0 only when all entries can survive a crash of the agent.
+    Import(import::Args),
 }
 
 /// Whose keys a command is about.
@@ -76,9 +83,23 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(clap::Args)]
+pub(crate) struct SnapshotArgs {
+    #[command(flatten)]
+    list: ListArgs,
+
+    /// Fails if the agent may not have the cluster's data, instead of printing a warning
+    #[arg(long)]
+    complete: bool,
+}
+
+#[derive(clap::Args)]
 pub(crate) struct MapsArgs {
     #[command(flatten)]
     agent: Agent,
+
+    /// Fails if the agent may not have the cluster's data, instead of printing a warning
+    #[arg(long)]
+    complete: bool,
 
     /// Prints JSON
     #[arg(long)]
@@ -143,7 +164,8 @@ pub(crate) struct DeleteArgs {
 /// No agent answers, there is no such key, or a key or value is too long.
 pub(crate) async fn run(command: Command) -> Result<(), Failure> {
     match command {
-        Command::List(args) => list(&args).await,
+        Command::List(args) => list(&args.list, args.complete).await,
+        Command::Import(args) => import::run(args).await,
         Command::Maps(args) => maps(&args).await,
         Command::Watch(args) => watch(&args).await,
         Command::Get(GetArgs { agent, scope, key, member }) => {
@@ -258,7 +280,7 @@ impl Listing {
     }
 }
 
-async fn list(args: &ListArgs) -> Result<(), Failure> {
+async fn list(args: &ListArgs, requires_data: bool) -> Result<(), Failure> {
     let path = format!("{}prefix={}", args.scope.path(None), escape(&args.prefix));
     // The table leaves out columns without text.
     let member = if args.scope.map.is_some() { "" } else { "member" };
@@ -269,7 +291,8 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
         widths: Vec::new(),
         has_printed: false,
     };
-    let mut listing = args.agent.store_reader().list(&path, listing).await?;
+    let agent = args.agent.store_reader().requiring_data(requires_data);
+    let mut listing = agent.list(&path, listing).await?;
     if !listing.block.is_empty() {
         listing.print_block()?;
         return output::raw(if args.json { "\n]\n" } else { "" });
@@ -285,7 +308,8 @@ async fn list(args: &ListArgs) -> Result<(), Failure> {
 }
 
 async fn maps(args: &MapsArgs) -> Result<(), Failure> {
-    let maps: Vec<MapSummary> = args.agent.store_reader().get("/v1/maps").await?;
+    let agent = args.agent.store_reader().requiring_data(args.complete);
+    let maps: Vec<MapSummary> = agent.get("/v1/maps").await?;
     if args.json {
         return output::json(&maps);
     }

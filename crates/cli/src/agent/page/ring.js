@@ -46,19 +46,21 @@ function line(from, to, link) {
   return s("path", { class: `link ${quality(link)}`, d: `M${start}Q${bend} ${end}` });
 }
 
+const roundTrip = (link) => link && (link.latency_ms == null ? "no ack" : `${milliseconds(link.latency_ms)} ms`);
+
 /** The name beside a dot, with the round trip if there is one. */
 function label({ name }, angle, distance, link) {
   const left = Math.cos(angle) < -0.01;
   const middle = Math.abs(Math.cos(angle)) < 0.2;
   const [x, y] = point(angle, distance + (middle ? 5 : 0));
-  const figure = link && (link.latency_ms == null ? "no ack" : `${milliseconds(link.latency_ms)} ms`);
+  const figure = roundTrip(link);
   const above = middle && Math.sin(angle) < 0;
   const lift = figure ? (above ? 12 : 6) : 0;
   return s(
     "text",
     { class: "label", x, y: y - lift, "text-anchor": middle ? "middle" : left ? "end" : "start" },
     short(name),
-    figure && s("tspan", { class: "figure", x, dy: "1.2em" }, figure),
+    figure && [" ", s("tspan", { class: "figure", x, dy: "1.2em" }, figure)],
   );
 }
 
@@ -144,12 +146,14 @@ export function ring() {
   const mark = (member) => {
     const { name, status } = member;
     const classes = [member.words.look, name === selected && "selected", name === view.node && "own"];
+    // Speech input finds a link by its visible text, so the label must begin with that.
+    const visible = [name, roundTrip(links.get(name))].filter(Boolean).join(", ");
     const attributes = {
       key: name,
       class: classes.filter(Boolean).join(" "),
       href: memberAddress(name),
       tabindex: name === reached ? 0 : -1,
-      "aria-label": [`${name}: ${STATUS[status]}`, ...member.words.conditions].join(", "),
+      "aria-label": [`${visible}: ${STATUS[status]}`, ...member.words.conditions].join(", "),
     };
     return s("a", attributes, draw(member));
   };

@@ -62,6 +62,24 @@ fn a_restart_with_a_current_file_of_10_mb_moves_under_100_kb() {
 }
 
 #[test]
+fn a_restarted_agent_without_tcp_shows_its_maps() {
+    in_namespace("a_restarted_agent_without_tcp_shows_its_maps", |namespace| {
+        let folder = tempfile::tempdir().unwrap();
+        let a = start("a", folder.path(), &[]);
+        let b = start("b", folder.path(), &[&a.gossip]);
+        assert_eq!(b.send("PUT", "/v1/maps/m/k?wait=true", "v").0, 204);
+        stop(b);
+        let port = a.gossip.rsplit(':').next().unwrap();
+        namespace.filter(&[format!("tcp dport {{ {port}, 7946 }} drop")]);
+        let state = folder.path().join("b");
+        let flags = ["--state", state.to_str().unwrap(), "--bind", "127.0.0.2:7946"];
+        let b = Agent::start_with("b", &[&a.gossip], &flags);
+        eventually("b is ready", || b.request("GET", "/readyz", "").0 == 200);
+        assert_eq!(b.request("GET", "/v1/maps/m/k", ""), (200, "v".to_owned()));
+    });
+}
+
+#[test]
 fn the_maps_leave_as_much_room_free_as_their_file_takes() {
     in_namespace("the_maps_leave_as_much_room_free_as_their_file_takes", |namespace| {
         namespace.small_run_directory(3 << 10);
@@ -129,4 +147,7 @@ fn the_manuals_script_restores_all_maps_and_fails_on_an_agent_without_the_data()
     let lost = Agent::join("lost", &[&silent.local_addr().unwrap().to_string()]);
     let refused = recipe("save", &lost, failed.path());
     assert_eq!(refused.status.code(), Some(3), "{refused:?}");
+    for step in ["restore", "restor"] {
+        assert!(!recipe(step, &new, failed.path()).status.success(), "{step}");
+    }
 }

@@ -33,16 +33,18 @@ struct Horizon {
     before_ms: u64,
     /// `None` if the peer runs release 0.2.0.
     told_ms: Option<u64>,
+    has_data: bool,
 }
 
-/// `awaits_readers`: whether to wait for peers that are still reading their own copies.
-pub(super) async fn check(store: Store, awaits_readers: bool) -> Verdict {
+/// `is_patient`: whether to wait for a peer that may know better than those that have replied.
+pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
     let (source, saved_ms) = {
         let store = store.lock();
         (store.catch_up_source().filter(|_| store.has_caught_up()), store.saved_ms())
     };
     let mut peers = store.nearest_peers();
     peers.sort_by_key(|peer| Some(peer.id()) != source);
+    let mut awaits_source = peers.first().is_some_and(|peer| Some(peer.id()) == source);
     let ask = |peer: Member| {
         let store = store.clone();
         async move { Some((ask_with_horizon(&store, &peer, Message::default()).await?, peer)) }
@@ -62,21 +64,26 @@ pub(super) async fn check(store: Store, awaits_readers: bool) -> Verdict {
         let Ok(Some((reply, peer))) = next else { continue };
 
         let is_source = Some(peer.id()) == source;
+        awaits_source &= !is_source;
         has_reader |= reply.more;
-        has_cluster |= store.found() == Found::RunningCluster
-            && (reply.is_complete || is_source && reply.horizon_ms.is_none());
+        // Release 0.2.0 tells no horizon, but this node has fetched the cluster's tombstones.
+        let shares_horizon = reply.horizon_ms.is_none() && source.is_some();
+        has_cluster |=
+            store.found() == Found::RunningCluster && (reply.is_complete || shares_horizon);
         let late = if has_cluster { LATE_REPLY_TIME_IN_CLUSTER } else { LATE_REPLY_TIME };
         let end = Instant::now() + late + began.elapsed() * 2;
         deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
-        // Release 0.2.0 tells no horizon, but this node has all tombstones of its source.
-        let own_ms = || if is_source { store.lock().horizon_ms() } else { 0 };
+        let own_ms = || if shares_horizon { store.lock().horizon_ms() } else { 0 };
         let before_ms = reply.horizon_ms.unwrap_or_else(own_ms);
-        horizons.push(Horizon { peer, before_ms, told_ms: reply.horizon_ms });
+        let has_data = reply.is_complete || is_source;
+        horizons.push(Horizon { peer, before_ms, told_ms: reply.horizon_ms, has_data });
     }
 
-    match horizons.into_iter().max_by_key(|horizon| horizon.before_ms) {
+    let waits = is_patient && !has_cluster;
+    match horizons.into_iter().max_by_key(|horizon| (horizon.before_ms, horizon.has_data)) {
         None => Verdict::NoAnswer,
-        Some(_) if has_reader && awaits_readers && !has_cluster => Verdict::TooEarly,
+        Some(_) if waits && awaits_source => Verdict::NoAnswer,
+        Some(_) if waits && has_reader => Verdict::TooEarly,
         Some(latest) if latest.before_ms <= saved_ms => Verdict::Outdated(Vec::new()),
         Some(latest) => lacked(&store, &latest).await.map_or(Verdict::NoAnswer, Verdict::Outdated),
     }
@@ -87,7 +94,10 @@ async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Opt
 }
 
 /// The ids of the withheld entries from before a peer's horizon, of which it has no version.
-async fn lacked(store: &Store, Horizon { peer, before_ms, told_ms }: &Horizon) -> Option<Vec<u64>> {
+async fn lacked(
+    store: &Store,
+    Horizon { peer, before_ms, told_ms, .. }: &Horizon,
+) -> Option<Vec<u64>> {
     let Some(mut entries) = HandOver::of_withheld(&store.lock(), *before_ms) else {
         return Some(Vec::new());
     };

@@ -58,8 +58,10 @@ pub(super) struct MapFile {
     pub(super) header: Header,
     /// The end of the last whole page. `None` until the file has been read.
     end: Option<u64>,
-    /// Why the file has more than the node restores, which the next write would destroy.
+    /// Why the file has more than the node restores, which a new file would destroy.
     pub(super) must_be_kept: Option<&'static str>,
+    /// Whether an append would destroy that too.
+    pub(super) is_damaged: bool,
     /// Whether its timestamps are too far ahead of the node's clock to load it at once.
     pub(super) is_ahead: bool,
 }
@@ -93,6 +95,7 @@ impl MapFile {
                 header,
                 end: None,
                 must_be_kept: None,
+                is_damaged: false,
                 is_ahead: false,
             }),
         })
@@ -115,7 +118,14 @@ impl MapFile {
         let end = Some(draft.file.stream_position()?);
         let file = draft.commit()?;
         let _ = replace::sync_folder_of(path);
-        Ok(Some(MapFile { file, header, end, must_be_kept: None, is_ahead: false }))
+        Ok(Some(MapFile {
+            file,
+            header,
+            end,
+            must_be_kept: None,
+            is_damaged: false,
+            is_ahead: false,
+        }))
     }
 
     /// The size up to the last whole page, once the file has been read.
@@ -151,7 +161,7 @@ impl MapFile {
             }
         };
         self.must_be_kept = is_damaged.then_some("is damaged after its last good page");
-        self.end = Some(end);
+        (self.end, self.is_damaged) = (Some(end), is_damaged);
         Ok(())
     }
 
@@ -163,11 +173,24 @@ impl MapFile {
     /// Copies the file to `PATH.unused-N`, and returns that name. A rename would leave the
     /// whole pages without a file until the next save.
     pub(super) fn keep_copy(&mut self, path: &Path) -> io::Result<PathBuf> {
+        let unused = replace::keep_as_unused(path, |unused| self.copy(path, unused))?;
+        (self.must_be_kept, self.is_damaged) = (None, false);
+        Ok(unused)
+    }
+
+    /// As [`MapFile::keep_copy`], just before the file is replaced. This takes no room, if the file
+    /// system has hard links.
+    pub(super) fn keep_link(&self, path: &Path) -> io::Result<PathBuf> {
+        replace::keep_as_unused(path, |unused| {
+            fs::remove_file(unused)?;
+            fs::hard_link(path, unused).or_else(|_| self.copy(path, unused))
+        })
+    }
+
+    fn copy(&self, path: &Path, to: &Path) -> io::Result<()> {
         let bytes = self.file.metadata()?.len();
         room::check(&self.file, bytes, bytes)?;
-        let copy =
-            |unused: &Path| fs::copy(path, unused).and_then(|_| File::open(unused)?.sync_all());
-        replace::keep_as_unused(path, copy).inspect(|_| self.must_be_kept = None)
+        fs::copy(path, to).and_then(|_| File::open(to)?.sync_all())
     }
 
     /// Lets `write` add pages after the last whole one, and returns its result.

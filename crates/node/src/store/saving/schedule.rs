@@ -29,7 +29,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const CHECK_PAUSE_MIN: Duration = Duration::from_millis(50);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// After this time, checks without an answer are a problem, and no check waits for a peer's file.
+/// After this time, checks without an answer are a problem, and any answer ends them.
 const CHECKS_LATE_AFTER: Duration = Duration::from_secs(30);
 
 /// Why the task touches the file.

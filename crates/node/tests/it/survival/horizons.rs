@@ -181,3 +181,21 @@ async fn a_sole_host_brings_its_maps_to_two_new_hosts() {
     hosts.cluster.add("a", |it| it.seeds([b.address()]).state_file(path).keys(&key)).await;
     hosts.assert_all_have("p=1").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_file_that_cannot_be_replaced_takes_writes_and_is_checked_again() {
+    let mut hosts = with_outdated_file().await;
+    // As with a disk that has no room for a second file.
+    fs::create_dir(hosts.path("c.maps.new")).unwrap();
+    hosts.start(&["c"]).await;
+    hosts.assert_all_have("q=1").await;
+    assert!(!hosts.path("c.maps.unused-1").exists());
+    hosts.stop(&["a", "b"]).await;
+    hosts.write("c", "r=1").await;
+    hosts.stop(&["c"]).await;
+
+    fs::remove_dir(hosts.path("c.maps.new")).unwrap();
+    hosts.start(&["a", "b", "c"]).await;
+    hosts.assert_all_have("q=1 r=1").await;
+    assert!(hosts.path("c.maps.unused-1").exists());
+}

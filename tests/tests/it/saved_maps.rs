@@ -1,7 +1,5 @@
 //! The maps file of real agents: the traffic of a restart, a small disk, and backups.
 
-#![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};

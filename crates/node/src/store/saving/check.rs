@@ -28,8 +28,8 @@ pub(super) enum Verdict {
 }
 
 /// What a peer has replied.
-struct Horizon {
-    peer: Member,
+struct Horizon<Peer = Member> {
+    peer: Peer,
     before_ms: u64,
     /// `None` if the peer runs release 0.2.0.
     told_ms: Option<u64>,
@@ -38,9 +38,11 @@ struct Horizon {
 
 /// `is_patient`: whether to wait for a peer that may know better than those that have replied.
 pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
-    let (source, saved_ms) = {
+    let (source, saved_ms, own_ms) = {
         let store = store.lock();
-        (store.catch_up_source().filter(|_| store.has_caught_up()), store.saved_ms())
+        let source = store.catch_up_source().filter(|_| store.has_caught_up());
+        // Release 0.2.0 tells no horizon, but this node has fetched the cluster's tombstones.
+        (source, store.saved_ms(), source.map_or(0, |_| store.horizon_ms()))
     };
     let mut peers = store.nearest_peers();
     peers.sort_by_key(|peer| Some(peer.id()) != source);
@@ -66,27 +68,35 @@ pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
         let is_source = Some(peer.id()) == source;
         awaits_source &= !is_source;
         has_reader |= reply.more;
-        // Release 0.2.0 tells no horizon, but this node has fetched the cluster's tombstones.
-        let shares_horizon = reply.horizon_ms.is_none() && source.is_some();
+        let shares_horizon = reply.horizon_ms.is_none() && is_source;
         has_cluster |=
             store.found() == Found::RunningCluster && (reply.is_complete || shares_horizon);
         let late = if has_cluster { LATE_REPLY_TIME_IN_CLUSTER } else { LATE_REPLY_TIME };
         let end = Instant::now() + late + began.elapsed() * 2;
         deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
-        let own_ms = || if shares_horizon { store.lock().horizon_ms() } else { 0 };
-        let before_ms = reply.horizon_ms.unwrap_or_else(own_ms);
+        let before_ms = reply.horizon_ms.unwrap_or(own_ms);
         let has_data = reply.is_complete || is_source;
         horizons.push(Horizon { peer, before_ms, told_ms: reply.horizon_ms, has_data });
     }
 
     let waits = is_patient && !has_cluster;
-    match horizons.into_iter().max_by_key(|horizon| (horizon.before_ms, horizon.has_data)) {
+    match latest(horizons) {
         None => Verdict::NoAnswer,
         Some(_) if waits && awaits_source => Verdict::NoAnswer,
         Some(_) if waits && has_reader => Verdict::TooEarly,
         Some(latest) if latest.before_ms <= saved_ms => Verdict::Outdated(Vec::new()),
         Some(latest) => lacked(&store, &latest).await.map_or(Verdict::NoAnswer, Verdict::Outdated),
     }
+}
+
+/// The horizon that decides. A peer that has told none may be empty, and would then lack every entry.
+/// It only counts if no peer that has the data has replied.
+fn latest<Peer>(horizons: Vec<Horizon<Peer>>) -> Option<Horizon<Peer>> {
+    let any_has_data = horizons.iter().any(|horizon| horizon.has_data);
+    horizons
+        .into_iter()
+        .filter(|horizon| horizon.has_data || horizon.told_ms.is_some() || !any_has_data)
+        .max_by_key(|horizon| (horizon.before_ms, horizon.has_data))
 }
 
 async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Option<Message> {
@@ -118,5 +128,21 @@ async fn lacked(
         ids.extend(
             absent.map(|held| held.item).filter(|it| matches!(it, Item::Entry(_))).map(Item::id),
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_that_tells_no_horizon_only_decides_if_no_peer_with_the_data_has_replied() {
+        let silent = || Horizon { peer: "silent", before_ms: 9, told_ms: None, has_data: false };
+        let source = || Horizon { peer: "source", before_ms: 5, told_ms: Some(5), has_data: true };
+        let later = Horizon { peer: "later", before_ms: 7, told_ms: Some(7), has_data: false };
+
+        assert_eq!(latest(vec![silent(), source()]).unwrap().peer, "source");
+        assert_eq!(latest(vec![silent(), source(), later]).unwrap().peer, "later");
+        assert_eq!(latest(vec![silent()]).unwrap().peer, "silent");
     }
 }

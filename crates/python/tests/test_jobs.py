@@ -331,6 +331,32 @@ async def test_a_job_whose_wait_for_always_has_its_result_ends_with_its_key(node
             may_end = True
 
 
+async def test_the_errors_of_a_task_group_do_not_cancel_its_job(node):
+    runs = []
+
+    async def fail():
+        raise ConnectionError
+
+    async def work(job):
+        runs.append(0)
+        try:
+            while runs[-1] < 10:
+                with suppress(ExceptionGroup):
+                    async with asyncio.TaskGroup() as group:
+                        group.create_task(fail())
+                        await asyncio.Future()
+                await asyncio.sleep(0)
+                runs[-1] += 1
+        except asyncio.CancelledError:
+            runs.append(10)
+            raise
+        await job.stopping()
+
+    async with node.run_jobs(["job"], work):
+        await until(lambda: 10 in runs)
+    assert runs == [10]
+
+
 async def test_the_map_of_a_stopped_node_is_refused(node):
     async def work(job):
         await job.stopping()

@@ -22,7 +22,7 @@ _CANCEL_TIME_MIN_S = 1.0
 # Before 3.12, `asyncio.wait_for` swallows a cancellation that arrives together with its result.
 _MAY_LOSE_CANCELLATION = sys.version_info < (3, 12)
 
-# A task that has been cancelled this often is taken to lose every cancellation.
+# A task that the runner has cancelled this often is taken to lose every cancellation.
 _LOST_CANCELLATIONS = 3
 
 
@@ -36,6 +36,8 @@ class Job:
     def __init__(self, native: _native.Job) -> None:
         self.key = native.key()
         self._native = native
+        # `Task.cancelling` also counts those of a `TaskGroup` in the job.
+        self._cancellations = 0
 
     @property
     def value(self) -> bytes:
@@ -129,7 +131,7 @@ class Jobs:
                 self._running.add(job.key)
                 try:
                     work = self._work(job)
-                    await (_with_firm_cancellation(work) if _MAY_LOSE_CANCELLATION else work)
+                    await (_with_firm_cancellation(job, work) if _MAY_LOSE_CANCELLATION else work)
                 finally:
                     self._running.remove(job.key)
         except BaseException as error:
@@ -180,6 +182,7 @@ class Jobs:
 async def _cancel_when_dropped(job: Job, task: asyncio.Task[None], grace: float) -> None:
     # The drop also ends `job.stopping()`, but wakes this first. So a job that waits there gets the cancellation.
     await result(job._native.dropped())
+    job._cancellations += 1
     task.cancel()
     patience = max(grace, _CANCEL_TIME_MIN_S)
     while not task.done() and not (await asyncio.wait([task], timeout=patience))[0]:
@@ -187,11 +190,12 @@ async def _cancel_when_dropped(job: Job, task: asyncio.Task[None], grace: float)
         with _process.logging_safely():
             _process.logger.warning("the job %s still runs %g s after its cancellation; %s", job.key, patience, action)
         if _MAY_LOSE_CANCELLATION:
+            job._cancellations += 1
             task.cancel()
 
 
 @types.coroutine
-def _with_firm_cancellation(work: Awaitable[object]) -> Generator[Any, Any, None]:
+def _with_firm_cancellation(job: Job, work: Awaitable[object]) -> Generator[Any, Any, None]:
     """Await `work`. If it keeps losing cancellations, raise one as soon as it waits again.
 
     `Task.cancel` takes effect only after the tasks that are ready. So it never reaches a loop whose `wait_for` always
@@ -205,8 +209,7 @@ def _with_firm_cancellation(work: Awaitable[object]) -> Generator[Any, Any, None
                 value = yield awaited
             except BaseException as error:
                 awaited = steps.throw(error)
-                task = asyncio.current_task()
-                if isinstance(error, asyncio.CancelledError) and task and task.cancelling() >= _LOST_CANCELLATIONS:
+                if isinstance(error, asyncio.CancelledError) and job._cancellations >= _LOST_CANCELLATIONS:
                     awaited = steps.throw(asyncio.CancelledError())
             else:
                 awaited = steps.send(value)

@@ -71,7 +71,7 @@ async def test_the_jobs_follow_the_tagged_members():
 
 async def test_a_node_that_is_cut_off_runs_jobs_only_if_it_goes_on_alone_and_needs_no_quorum():
     async with Cluster(3, voters=["n0", "n1", "n2"]) as cluster:
-        run = functools.partial(cluster["n0"].run_jobs, KEYS, idle)
+        run = functools.partial(cluster["n0"].run_jobs, KEYS, idle, tags={})
         async with (
             run() as stopping,
             run(go_on_alone_after=0) as going_on,
@@ -91,7 +91,7 @@ async def test_a_job_starts_again_however_it_ends(node, caplog):
         elif error := endings.pop(0):
             raise error
 
-    async with node.run_jobs(["mail"], work) as jobs:
+    async with node.run_jobs(["mail"], work, tags={}) as jobs:
         await until(lambda: not endings and jobs.running())
     (failure,) = [record for record in caplog.records if record.exc_info]
     assert (failure.name, failure.getMessage()) == ("headcount", "the job mail failed")
@@ -110,7 +110,7 @@ async def test_a_job_that_loses_its_key_is_cancelled_and_not_asked_to_stop(node)
             endings.append("cancelled")
             raise
 
-    async with node.run_jobs(KEYS, work) as jobs:
+    async with node.run_jobs(KEYS, work, tags={}) as jobs:
         await until(lambda: jobs.running() == KEYS)
         await node.set_serving("draining")
         await until(lambda: not jobs.running())
@@ -123,7 +123,7 @@ async def test_a_successor_waits_for_the_cancelled_task(node):
     async def work(job):
         await (mail if job.key == "mail" else idle)(job)
 
-    async with node.run_jobs(["mail"], work, grace=0) as jobs:
+    async with node.run_jobs(["mail"], work, tags={}, grace=0) as jobs:
         await until(jobs.running)
         # The first successor is itself cancelled while it waits.
         for number in range(2):
@@ -149,7 +149,7 @@ def test_the_jobs_get_their_grace_however_the_block_ends(run, error):
         steps.append(job.is_stopping)
 
     async def block(node):
-        async with asyncio.timeout(None) as limit, node.run_jobs(["mail"], work, grace=FOREVER) as jobs:
+        async with asyncio.timeout(None) as limit, node.run_jobs(["mail"], work, tags={}, grace=FOREVER) as jobs:
             await until(jobs.running)
             if error is TimeoutError:
                 limit.reschedule(0)
@@ -174,7 +174,7 @@ async def test_no_job_starts_after_the_block(node):
         started.append(job.key)
 
     for _ in range(10):
-        async with node.run_jobs(KEYS, work):
+        async with node.run_jobs(KEYS, work, tags={}):
             # Blocks the event loop while the runner hands over the jobs.
             time.sleep(0.03)
     assert started == []
@@ -185,7 +185,7 @@ async def test_the_exit_waits_for_a_job_that_is_cancelled_when_the_grace_ends_or
     work = Stubborn()
 
     async def block():
-        async with node.run_jobs(["mail"], work, grace=FOREVER if cancellations else 0.01) as jobs:
+        async with node.run_jobs(["mail"], work, tags={}, grace=FOREVER if cancellations else 0.01) as jobs:
             await until(jobs.running)
 
     task = asyncio.create_task(block())
@@ -208,7 +208,7 @@ async def test_the_block_raises_if_the_node_stops(body_waits):
     work.may_end.set()
     async with Cluster(1) as cluster:
         with pytest.raises(headcount.NotRunningError, match="the node has stopped"):
-            async with cluster["n0"].run_jobs(["mail"], work, grace=FOREVER) as jobs:
+            async with cluster["n0"].run_jobs(["mail"], work, tags={}, grace=FOREVER) as jobs:
                 await until(jobs.running)
                 cluster.kill("n0")
                 if body_waits:
@@ -220,7 +220,7 @@ async def test_the_block_raises_if_the_node_stops(body_waits):
 async def test_the_block_raises_if_the_application_cancels_all_other_tasks(node):
     earlier = asyncio.all_tasks()
     with pytest.raises(headcount.NotRunningError, match="cancelled"):
-        async with node.run_jobs(["mail"], idle) as jobs:
+        async with node.run_jobs(["mail"], idle, tags={}) as jobs:
             await until(jobs.running)
             for task in asyncio.all_tasks() - earlier:
                 task.cancel()
@@ -230,12 +230,12 @@ async def test_the_block_raises_if_the_application_cancels_all_other_tasks(node)
 async def test_wrong_arguments_are_refused(node):
     wrong = [("keys", keys) for keys in ["mail", b"mail", b"", [b"mail"], [7], None]]
     wrong += [("work", work) for work in [print, lambda job: None, Stubborn, None]]
-    wrong += [("grace", -1), ("go_on_alone_after", -1)]
+    wrong += [("tags", None), ("tags", "worker"), ("grace", -1), ("go_on_alone_after", -1)]
     for name, value in wrong:
         with pytest.raises(headcount.ConfigError, match=f"^{name}: "):
-            async with node.run_jobs(**{"keys": [], "work": idle, name: value}):
+            async with node.run_jobs(**{"keys": [], "work": idle, "tags": {}, name: value}):
                 pytest.fail(f"{name}={value!r} is accepted")
-    async with node.run_jobs([], functools.partial(Stubborn().__call__)) as jobs:
+    async with node.run_jobs([], functools.partial(Stubborn().__call__), tags={}) as jobs:
         with pytest.raises(headcount.ConfigError, match=r"^keys: "):
             jobs.set_keys("mail")
 
@@ -249,7 +249,7 @@ def test_a_forked_child_leaves_the_block_and_the_jobs_of_its_parent_alone(script
                 started.put_nowait(job)
                 await job.stopping()
 
-            async with headcount.Node(cluster="jobs") as node, node.run_jobs(["mail"], work) as jobs:
+            async with headcount.Node(cluster="jobs") as node, node.run_jobs(["mail"], work, tags={}) as jobs:
                 job = await started.get()
                 if os.fork() == 0:
                     try:
@@ -281,7 +281,7 @@ async def test_a_job_that_has_lost_its_cancellation_is_reported_and_cancelled_ag
             await asyncio.Future()
         await may_end.wait()
 
-    async with node.run_jobs(["job"], work, grace=0) as jobs:
+    async with node.run_jobs(["job"], work, tags={}, grace=0) as jobs:
         await until(jobs.running)
         jobs.set_keys([])
         try:
@@ -302,7 +302,7 @@ async def test_the_jobs_follow_a_shared_map(node):
         steps.append("committed")
 
     feeds["news"] = "old"
-    async with node.run_jobs(feeds, work, grace=FOREVER) as jobs:
+    async with node.run_jobs(feeds, work, tags={}, grace=FOREVER) as jobs:
         await until(lambda: steps)
         feeds["news"] = "new"
         await until(lambda: len(steps) == 3)
@@ -322,7 +322,7 @@ async def test_a_job_whose_wait_for_always_has_its_result_ends_with_its_key(node
             queue.put_nowait(1)
             await asyncio.wait_for(queue.get(), 5)
 
-    async with node.run_jobs(["job"], work, grace=0) as jobs:
+    async with node.run_jobs(["job"], work, tags={}, grace=0) as jobs:
         await until(jobs.running)
         jobs.set_keys([])
         try:
@@ -352,7 +352,7 @@ async def test_the_errors_of_a_task_group_do_not_cancel_its_job(node):
             raise
         await job.stopping()
 
-    async with node.run_jobs(["job"], work):
+    async with node.run_jobs(["job"], work, tags={}):
         await until(lambda: 10 in runs)
     assert runs == [10]
 
@@ -364,5 +364,5 @@ async def test_the_map_of_a_stopped_node_is_refused(node):
     async with headcount.Node(cluster="other", name="other", bind="127.0.0.1:0") as other:
         outdated = other.store.map("work")
     with pytest.raises(headcount.NotRunningError):
-        async with node.run_jobs(outdated, work):
+        async with node.run_jobs(outdated, work, tags={}):
             pass

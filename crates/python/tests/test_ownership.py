@@ -80,14 +80,17 @@ async def test_the_ownership_follows_the_tagged_members_and_ends_with_no_key():
         assert 0 < summary(shared)[0] < len(KEYS)
         assert [shared.owns(key.encode()) for key in KEYS] == [node.owns(key, role="worker") for key in KEYS]
         with pytest.raises(headcount.ConfigError, match="go_on_alone_after"):
-            node.watch_ownership(go_on_alone_after=-1)
+            node.watch_ownership(tags={}, go_on_alone_after=-1)
+        with pytest.raises(headcount.ConfigError, match=r'tags=\{"role": "worker"\}.*tags=\{\}'):
+            node.watch_ownership()
     assert [summary(item) async for item in changes] == [(0, "excluded")]
 
 
 async def test_only_the_stream_that_goes_on_alone_takes_every_key():
     async with Cluster(2) as cluster:
         node = cluster["n0"]
-        events, stopping, going_on = node.events(), node.watch_ownership(), node.watch_ownership(go_on_alone_after=0.2)
+        events, stopping = node.events(), node.watch_ownership(tags={})
+        going_on = node.watch_ownership(tags={}, go_on_alone_after=0.2)
         cluster.cut(["n0"])
         await until(going_on, (0, "alone"))
         await until(going_on, (len(KEYS), "alone"))
@@ -101,4 +104,4 @@ async def test_only_the_stream_that_goes_on_alone_takes_every_key():
 
 def test_a_thread_follows_the_ownership():
     with BlockingCluster(1) as cluster:
-        assert summary(next(cluster["n0"].watch_ownership())) == (len(KEYS), None)
+        assert summary(next(cluster["n0"].watch_ownership(tags={}))) == (len(KEYS), None)

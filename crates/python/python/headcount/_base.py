@@ -10,7 +10,7 @@ from typing import Literal
 
 from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name, to_names
-from ._members import LazyMembers, Member, Members, Serving, check_tags, member_of
+from ._members import LazyMembers, Member, Members, Serving, check_tags, member_of, to_selection
 from ._ownership import Assignment, AssignmentChange, Ownership
 from ._records import Health, Leader, Problem, Quorum, Reliability
 from ._ring import Ring
@@ -209,8 +209,13 @@ class BaseNode:
         check_tags(tags)
         return Stream(self._node.watch_assignment(tags), AssignmentChange)
 
-    def watch_ownership(self, /, *, go_on_alone_after: float | None = None, **tags: str) -> Stream[Ownership]:
+    def watch_ownership(
+        self, /, *, tags: Mapping[str, str] | None = None, go_on_alone_after: float | None = None, **more_tags: str
+    ) -> Stream[Ownership]:
         """Follow the keys that this node `owns`, to start and stop the work for each key.
+
+        Select the members that do the work, as in `watch_ownership(role="worker")` or with `tags={"role": "worker"}`.
+        `tags={}` selects all members, so an agent that joins gets keys too. No selection raises `ConfigError`.
 
         The stream yields the present `Ownership`, and a new one whenever the `assignment` or the `doubt` changes. A
         slow reader gets only the latest. When the node stops, a last item owns no key.
@@ -219,8 +224,8 @@ class BaseNode:
         for that many seconds. A network partition then gives a key two owners. Nothing changes outside the stream:
         the doubt stays "alone", and `owns` stays false.
         """
-        check_tags(tags)
-        return Stream(self._node.watch_ownership(tags, go_on_alone_after), Ownership)
+        selection = to_selection(tags, more_tags)
+        return Stream(self._node.watch_ownership(selection, go_on_alone_after), Ownership)
 
     def call_each(
         self, members: Iterable[Member | str], service: str, body: Data = b"", *, timeout: float = 5.0

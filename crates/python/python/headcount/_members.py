@@ -222,3 +222,14 @@ class LazyMembers(Members):
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Members, (list(self), self._own)
+
+
+def to_selection(tags: Mapping[str, str] | None, more_tags: dict[str, str]) -> dict[str, str]:
+    """The tags of the members that get work. A default of all members would give work to strangers."""
+    if not (isinstance(tags, Mapping) or (tags is None and more_tags)):
+        raise ConfigError(
+            'tags: select the members that do the work, as in tags={"role": "worker"}, or all members with tags={}'
+        )
+    selection = {**(tags or {}), **more_tags}
+    check_tags(selection)
+    return selection

@@ -10,7 +10,7 @@ from . import _native, _process
 from ._arguments import Data, to_bytes, to_list, to_name
 from ._base import BaseNode, BaseSeat, handling, leave_time
 from ._jobs import Jobs, Work, check_work, to_keys
-from ._members import Member, Members, Serving, check_tags
+from ._members import Member, Members, Serving, to_selection
 from ._process import LEAVE_TIMEOUT_S
 from ._records import Call
 from ._wait import Stream, result
@@ -187,7 +187,8 @@ class Node(BaseNode):
             keys: The keys of all jobs, the same on every node. Or a shared map, which gives one job for each entry,
                 once the store has its peers' data. A new `Job.value` stops the job with `grace`, and starts it again.
             work: A coroutine function that takes a `Job`.
-            tags: The keys are spread over the serving members with these tags. Default: all serving members.
+            tags: The keys are spread over the serving members with these tags. Required. `{}` selects all
+                members, so an agent that joins gets jobs too, and nobody runs them.
             require_quorum: Run no job without a `quorum`. This overrides `go_on_alone_after`.
             go_on_alone_after: Seconds after which a node that is "alone" runs every job. See `watch_ownership`.
             grace: Seconds that the jobs get to return after the block.
@@ -197,8 +198,7 @@ class Node(BaseNode):
             NotRunningError: The node does not run. If it stops during the block, the jobs and the block are cancelled.
         """
         check_work(work)
-        tags = dict(tags or {})
-        check_tags(tags)
+        tags = to_selection(tags, {})
         source = keys._native if isinstance(keys, SharedMap) else to_keys(keys)
         runner, starts = self._node.run_jobs(source, tags, require_quorum, go_on_alone_after, grace)
         jobs = Jobs(runner, starts, work, grace)

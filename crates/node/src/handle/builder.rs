@@ -7,6 +7,7 @@ use headcount_swim::{Config, Detector, Electorate, Exchange, GossipMode};
 use headcount_wire::ClusterId;
 
 use crate::base::text::DEFAULT_BIND;
+use crate::diagnosis::watchers::Given;
 use crate::files::keys::{KeySettings, Secret};
 use crate::handle::Node;
 use crate::seeds::discovery::Discovery;
@@ -46,6 +47,7 @@ pub struct Builder {
     pub(crate) is_agent: bool,
     pub(crate) dedicated_thread: bool,
     pub(crate) config: Config,
+    pub(crate) given: Given,
 }
 
 impl Node {
@@ -88,6 +90,7 @@ impl Builder {
             will: None,
             quiet: false,
             is_agent: false,
+            given: Given::default(),
             dedicated_thread: false,
         }
     }
@@ -320,6 +323,7 @@ impl Builder {
     /// [`Detector::Observers`].
     pub fn detector(mut self, detector: Detector) -> Builder {
         self.config.detector = detector;
+        self.given.detector = true;
         self
     }
 
@@ -334,6 +338,7 @@ impl Builder {
     /// detection time minus one protocol period.
     pub fn detection_time(mut self, detection_time: Duration) -> Builder {
         self.config = self.config.with_detection_time(detection_time);
+        self.given.detection_time = true;
         self
     }
 
@@ -342,6 +347,7 @@ impl Builder {
     /// failure detection time to five periods.
     pub fn period(mut self, period: Duration) -> Builder {
         self.config = self.config.with_period(period);
+        self.given.period = true;
         self
     }
 
@@ -407,9 +413,15 @@ impl Builder {
     /// this after [`Builder::period`], which would otherwise overwrite your intervals. The cluster
     /// id cannot be changed here.
     pub fn config(mut self, change: impl FnOnce(&mut Config)) -> Builder {
-        let cluster = self.config.cluster;
+        let before = self.config.clone();
         change(&mut self.config);
-        self.config.cluster = cluster;
+        self.config.cluster = before.cluster;
+
+        let (new, default) = (&self.config, Config::new(before.cluster));
+        let times = [before.detection_time, default.detection_time];
+        self.given.detection_time |= !times.contains(&new.detection_time);
+        self.given.period |= ![before.period, default.period].contains(&new.period);
+        self.given.detector |= ![before.detector, default.detector].contains(&new.detector);
         self
     }
 

@@ -500,12 +500,6 @@ impl Node {
         self.inner.shared.read().report.parameters
     }
 
-    /// The parameters, and when an operator has set them, in Unix milliseconds.
-    pub(crate) fn parameters_with_change(&self) -> (Parameters, Option<u64>) {
-        let report = self.inner.shared.read().report;
-        (report.parameters, report.set_at_ms)
-    }
-
     /// The voters or the expected size with which this node has started.
     pub(crate) fn configured_voters(&self) -> VotersView {
         self.inner.voters.clone()

@@ -65,8 +65,6 @@ pub(crate) struct DriverReport {
     pub(crate) health: ClusterHealth,
     pub(crate) lost_together: usize,
     pub(crate) parameters: Parameters,
-    /// When an operator has set the parameters, in Unix milliseconds.
-    pub(crate) set_at_ms: Option<u64>,
 }
 
 /// What takes the most time to collect, and so is refreshed only once a period.

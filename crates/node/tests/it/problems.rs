@@ -6,7 +6,7 @@ use std::time::Duration;
 use headcount::config::Detector;
 use headcount::discovery::SeedFile;
 use headcount::testing::{Cluster, Network};
-use headcount::{Node, Problem, Serving, keys};
+use headcount::{Builder, Node, Problem, Serving, keys};
 use tokio::time::sleep;
 
 /// The kinds of a node's problems, after every part of it has looked.
@@ -262,6 +262,43 @@ async fn a_dead_host_with_sessions_is_no_partition() {
     cluster.cut(["n0", "n1"], ["n2", "s1", "s2"]);
     assert_eq!(kinds(cluster.node("n0")).await, ["failed"; 3]);
     assert!(cluster.node("n0").problems().iter().all(|it| !it.text.contains("partition")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_given_parameter_that_the_cluster_overrides_is_a_problem_until_an_operator_sets_one()
+{
+    let mut cluster = Cluster::new(0);
+    let first = cluster.add("a", |it| it.detection_time(10 * SECOND)).await;
+    let mut join = async |name: &str, options: fn(Builder) -> Builder| {
+        let node = cluster.add(name, options).await;
+        node.ready().await.unwrap();
+        node
+    };
+    let quiet = [
+        join("default", |it| it).await,
+        join("same", |it| it.detection_time(10 * SECOND)).await,
+        join("config-default", |it| it.config(|it| it.detection_time = 5 * SECOND)).await,
+    ];
+    let ignored = [
+        join("given", |it| it.detection_time(15 * SECOND)).await,
+        join("given-default", |it| it.detection_time(5 * SECOND)).await,
+        join("config", |it| it.config(|it| it.detector = Detector::Swim)).await,
+    ];
+    for node in &quiet {
+        assert_eq!(kinds(node).await, NONE, "{}", node.name());
+    }
+    for node in &ignored {
+        assert_eq!(kinds(node).await, ["setting_ignored"], "{}", node.name());
+    }
+    assert_eq!(
+        ignored[0].problems()[0].message,
+        "this node was started with --detection-time 15s, but its cluster uses --detection-time 10s"
+    );
+
+    first.set_parameters(Detector::Observers, 12 * SECOND).await.unwrap();
+    for node in cluster.nodes() {
+        assert_eq!(kinds(node).await, NONE, "{}", node.name());
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,6 +2,7 @@
 
 mod address;
 mod congestion;
+mod given_parameters;
 mod notes;
 mod old_members;
 mod settings;
@@ -13,6 +14,8 @@ use headcount_swim::{Config, Engine, Members};
 
 use self::address::AddressWarning;
 use self::congestion::CongestionWatch;
+pub(crate) use self::given_parameters::Given;
+use self::given_parameters::GivenParameters;
 use self::notes::NoteWatch;
 use self::old_members::OldMembers;
 use self::settings::SettingsWatch;
@@ -23,6 +26,7 @@ use crate::transport::lookup::SeedNames;
 /// What the watchers need of a node's settings.
 pub(crate) struct Settings<'a> {
     pub(crate) config: &'a Config,
+    pub(crate) given: Given,
     /// Fast crash detection was turned on explicitly.
     pub(crate) wants_wills: bool,
     pub(crate) saves_maps: bool,
@@ -51,6 +55,7 @@ pub(crate) struct Watchers {
     old_members: OldMembers,
     congestion: CongestionWatch,
     settings: SettingsWatch,
+    given: GivenParameters,
     address: AddressWarning,
     pub(crate) notes: NoteWatch,
     is_session: bool,
@@ -65,6 +70,12 @@ impl Watchers {
             old_members: OldMembers::new(reporter()),
             congestion: CongestionWatch::new(problems.reporter()),
             settings: SettingsWatch::new(settings.config, settings.wants_wills, reporter),
+            given: GivenParameters::new(
+                settings.config,
+                settings.given,
+                settings.is_agent,
+                reporter(),
+            ),
             address: AddressWarning::default(),
             notes: NoteWatch::new(settings.saves_maps, settings.ticket_keys, problems),
             is_session: settings.is_session,
@@ -86,6 +97,9 @@ impl Watchers {
         if !self.is_session {
             self.address.check(check.now, engine, check.members);
             self.notes.check(engine, check);
+            if check.is_ready {
+                self.given.report(check.now, engine);
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Checks a withheld copy of the maps against the horizons of the peers.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount_store::{HandOver, Item, Message};
@@ -22,7 +24,7 @@ const LATE_REPLY_TIME_IN_CLUSTER: Duration = Duration::from_millis(50);
 pub(super) enum Verdict {
     /// The entries with these ids may have been deleted. All others can be released.
     Outdated(Vec<u64>),
-    /// A peer is still reading its own copy, which may be newer.
+    /// A peer is still reading its own copy, which may be newer, or only the source has not replied.
     TooEarly,
     NoAnswer,
 }
@@ -80,35 +82,54 @@ pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
     }
 
     let waits = is_patient && !has_cluster;
-    match latest(horizons) {
-        None => Verdict::NoAnswer,
-        Some(_) if waits && awaits_source => Verdict::NoAnswer,
-        Some(_) if waits && has_reader => Verdict::TooEarly,
-        Some(latest) if latest.before_ms <= saved_ms => Verdict::Outdated(Vec::new()),
-        Some(latest) => lacked(&store, &latest).await.map_or(Verdict::NoAnswer, Verdict::Outdated),
+    let Some((before_ms, witnesses)) = witnesses(horizons) else { return Verdict::NoAnswer };
+    if waits && (awaits_source || has_reader) {
+        Verdict::TooEarly
+    } else if before_ms <= saved_ms {
+        Verdict::Outdated(Vec::new())
+    } else {
+        lacked_by_all(&store, before_ms, &witnesses)
+            .await
+            .map_or(Verdict::NoAnswer, Verdict::Outdated)
     }
 }
 
-/// The horizon that decides. A peer that has told none may be empty, and would then lack every entry.
-/// It only counts if no peer that has the data has replied.
-fn latest<Peer>(horizons: Vec<Horizon<Peer>>) -> Option<Horizon<Peer>> {
-    let any_has_data = horizons.iter().any(|horizon| horizon.has_data);
-    horizons
-        .into_iter()
-        .filter(|horizon| horizon.has_data || horizon.told_ms.is_some() || !any_has_data)
-        .max_by_key(|horizon| (horizon.before_ms, horizon.has_data))
+/// The latest horizon, and the peers that must all lack an entry from before it. A peer that has told
+/// its horizon is enough. One that has told none may be empty, and would then lack every entry.
+fn witnesses<Peer>(mut horizons: Vec<Horizon<Peer>>) -> Option<(u64, Vec<Horizon<Peer>>)> {
+    horizons.sort_by_key(|it| Reverse((it.before_ms, it.has_data)));
+    let &Horizon { before_ms, told_ms, .. } = horizons.first()?;
+    match told_ms {
+        Some(_) => horizons.truncate(1),
+        None => horizons.retain(|it| it.has_data || it.told_ms.is_none()),
+    }
+    Some((before_ms, horizons))
+}
+
+async fn lacked_by_all(store: &Store, before_ms: u64, witnesses: &[Horizon]) -> Option<Vec<u64>> {
+    let (first, others) = witnesses.split_first()?;
+    let mut ids = lacked(store, before_ms, first).await?;
+    for witness in others {
+        if ids.is_empty() {
+            break;
+        }
+        let also: BTreeSet<u64> = lacked(store, before_ms, witness).await?.into_iter().collect();
+        ids.retain(|id| also.contains(id));
+    }
+    Some(ids)
 }
 
 async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Option<Message> {
     store.ask(peer.id(), Message { horizon_ms: Some(0), ..request }).await
 }
 
-/// The ids of the withheld entries from before a peer's horizon, of which it has no version.
+/// The ids of the withheld entries from before the horizon, of which a peer has no version.
 async fn lacked(
     store: &Store,
-    Horizon { peer, before_ms, told_ms, .. }: &Horizon,
+    before_ms: u64,
+    Horizon { peer, told_ms, .. }: &Horizon,
 ) -> Option<Vec<u64>> {
-    let Some(mut entries) = HandOver::of_withheld(&store.lock(), *before_ms) else {
+    let Some(mut entries) = HandOver::of_withheld(&store.lock(), before_ms) else {
         return Some(Vec::new());
     };
     // A peer that has restarted since its first reply may lack everything.
@@ -136,13 +157,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_that_tells_no_horizon_only_decides_if_no_peer_with_the_data_has_replied() {
-        let silent = || Horizon { peer: "silent", before_ms: 9, told_ms: None, has_data: false };
-        let source = || Horizon { peer: "source", before_ms: 5, told_ms: Some(5), has_data: true };
-        let later = Horizon { peer: "later", before_ms: 7, told_ms: Some(7), has_data: false };
+    fn a_peer_that_tells_no_horizon_does_not_decide_alone() {
+        let silent = |peer| Horizon { peer, before_ms: 9, told_ms: None, has_data: false };
+        let told =
+            |peer, ms, has_data| Horizon { peer, before_ms: ms, told_ms: Some(ms), has_data };
+        let names = |horizons: Vec<Horizon<&'static str>>| {
+            let (before_ms, witnesses) = witnesses(horizons).unwrap();
+            (before_ms, witnesses.into_iter().map(|it| it.peer).collect::<Vec<_>>())
+        };
 
-        assert_eq!(latest(vec![silent(), source()]).unwrap().peer, "source");
-        assert_eq!(latest(vec![silent(), source(), later]).unwrap().peer, "later");
-        assert_eq!(latest(vec![silent()]).unwrap().peer, "silent");
+        assert_eq!(names(vec![silent("a"), silent("b")]), (9, vec!["a", "b"]));
+        let mixed = vec![told("full", 5, true), told("empty", 0, false), silent("a")];
+        assert_eq!(names(mixed), (9, vec!["a", "full"]));
+        assert_eq!(names(vec![silent("a"), told("later", 12, false)]), (12, vec!["later"]));
     }
 }

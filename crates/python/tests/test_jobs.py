@@ -344,7 +344,6 @@ async def test_the_errors_of_a_task_group_do_not_cancel_its_job(node):
                 with suppress(ExceptionGroup):
                     async with asyncio.TaskGroup() as group:
                         group.create_task(fail())
-                        await asyncio.Future()
                 await asyncio.sleep(0)
                 runs[-1] += 1
         except asyncio.CancelledError:

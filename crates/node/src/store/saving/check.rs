@@ -24,7 +24,7 @@ const LATE_REPLY_TIME_IN_CLUSTER: Duration = Duration::from_millis(50);
 pub(super) enum Verdict {
     /// The entries with these ids may have been deleted. All others can be released.
     Outdated(Vec<u64>),
-    /// A peer is still reading its own copy, which may be newer, or only the source has not replied.
+    /// A peer is still reading its own copy, which may be newer, or only some peers have replied.
     TooEarly,
     NoAnswer,
 }
@@ -83,14 +83,20 @@ pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
 
     let waits = is_patient && !has_cluster;
     let Some((before_ms, witnesses)) = witnesses(horizons) else { return Verdict::NoAnswer };
-    if waits && (awaits_source || has_reader) {
-        Verdict::TooEarly
-    } else if before_ms <= saved_ms {
-        Verdict::Outdated(Vec::new())
-    } else {
-        lacked_by_all(&store, before_ms, &witnesses)
-            .await
-            .map_or(Verdict::NoAnswer, Verdict::Outdated)
+    let is_current = before_ms <= saved_ms;
+    let is_own_horizon = witnesses.iter().any(|it| it.told_ms.is_none());
+    // This node has its own horizon from the source, so a current copy needs no reply from there.
+    let needs_source = awaits_source && !(is_own_horizon && is_current);
+    if waits && (needs_source || has_reader) {
+        return Verdict::TooEarly;
+    }
+    if is_current {
+        return Verdict::Outdated(Vec::new());
+    }
+    match lacked_by_all(&store, before_ms, &witnesses).await {
+        Some(ids) => Verdict::Outdated(ids),
+        None if is_patient && witnesses.len() > 1 => Verdict::TooEarly,
+        None => Verdict::NoAnswer,
     }
 }
 

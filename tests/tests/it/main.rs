@@ -46,6 +46,8 @@ mod manual;
 #[cfg(all(feature = "system-tests", target_os = "linux"))]
 mod matrix;
 mod messaging;
+#[cfg(all(feature = "system-tests", target_os = "linux"))]
+mod mixed_saved_maps;
 #[cfg(feature = "system-tests")]
 mod network;
 #[cfg(feature = "system-tests")]

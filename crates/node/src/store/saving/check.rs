@@ -1,6 +1,5 @@
 //! Checks a withheld copy of the maps against the horizons of the peers.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use headcount_swim::{Found, Member};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::store::Store;
+use crate::store::{Store, process};
 
 /// This many peers are asked.
 const PEERS: usize = 8;
@@ -20,44 +19,53 @@ const LATE_REPLY_TIME: Duration = Duration::from_secs(2);
 /// The same, once a running cluster has replied. Its members agree on their horizon.
 const LATE_REPLY_TIME_IN_CLUSTER: Duration = Duration::from_millis(50);
 
+/// After this time, checks without an answer are a problem, and any answer ends them.
+pub(super) const CHECKS_LATE_AFTER: Duration = Duration::from_secs(30);
+
+/// A peer of release 0.2.0 says only in a datagram that it has the data. It gets this long.
+const DATAGRAM_TIME: Duration = Duration::from_secs(3);
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The entries with these ids may have been deleted. All others can be released.
     Outdated(Vec<u64>),
-    /// A peer is still reading its own copy, which may be newer, or only some peers have replied.
+    /// A peer is still reading its own copy, which may be newer, or one with the data is silent.
     TooEarly,
     NoAnswer,
 }
 
 /// What a peer has replied.
-struct Horizon<Peer = Member> {
-    peer: Peer,
+struct Horizon {
+    peer: Member,
     before_ms: u64,
     /// `None` if the peer runs release 0.2.0.
     told_ms: Option<u64>,
     has_data: bool,
 }
 
-/// `is_patient`: whether to wait for a peer that may know better than those that have replied.
-pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
-    let (source, saved_ms, own_ms) = {
+/// `lasted`: how long the earlier checks of this copy have taken.
+pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
+    let (saved_ms, own_ms) = {
         let store = store.lock();
-        let source = store.catch_up_source().filter(|_| store.has_caught_up());
         // Release 0.2.0 tells no horizon, but this node has fetched the cluster's tombstones.
-        (source, store.saved_ms(), source.map_or(0, |_| store.horizon_ms()))
+        let has_fetched = store.has_caught_up() && store.catch_up_source().is_some();
+        (store.saved_ms(), if has_fetched { store.horizon_ms() } else { 0 })
     };
+    let is_witness = |peer: &Member| store.lock().is_witness(process(peer));
     let mut peers = store.nearest_peers();
-    peers.sort_by_key(|peer| Some(peer.id()) != source);
-    let mut awaits_source = peers.first().is_some_and(|peer| Some(peer.id()) == source);
+    peers.sort_by_cached_key(|peer| !is_witness(peer));
+    peers.truncate(PEERS);
+    let mut awaited: BTreeSet<_> =
+        peers.iter().filter(|it| is_witness(it)).map(Member::id).collect();
     let ask = |peer: Member| {
         let store = store.clone();
         async move { Some((ask_with_horizon(&store, &peer, Message::default()).await?, peer)) }
     };
-    let mut requests: JoinSet<_> = peers.into_iter().take(PEERS).map(ask).collect();
+    let mut requests: JoinSet<_> = peers.into_iter().map(ask).collect();
 
     let began = Instant::now();
     let mut deadline: Option<Instant> = None;
-    let (mut horizons, mut has_reader, mut has_cluster) = (Vec::new(), false, false);
+    let (mut horizons, mut has_cluster, mut may_learn_more) = (Vec::new(), false, false);
     loop {
         // The link bounds each request.
         let next = match deadline {
@@ -67,62 +75,33 @@ pub(super) async fn check(store: Store, is_patient: bool) -> Verdict {
         let Some(next) = next else { break };
         let Ok(Some((reply, peer))) = next else { continue };
 
-        let is_source = Some(peer.id()) == source;
-        awaits_source &= !is_source;
-        has_reader |= reply.more;
-        let shares_horizon = reply.horizon_ms.is_none() && is_source;
-        has_cluster |=
-            store.found() == Found::RunningCluster && (reply.is_complete || shares_horizon);
+        awaited.remove(&peer.id());
+        let told_ms = reply.horizon_ms;
+        let has_data = if told_ms.is_some() { reply.is_complete } else { is_witness(&peer) };
+        // An empty peer lacks every entry, so it must not get this node's horizon.
+        let before_ms = told_ms.unwrap_or(if has_data { own_ms } else { 0 });
+        if told_ms.is_none() && !has_data && own_ms > saved_ms {
+            store.change_and_send(|store| store.ask_if_caught_up(peer.id()));
+            may_learn_more |= lasted < DATAGRAM_TIME;
+        }
+        may_learn_more |= reply.more;
+        horizons.push(Horizon { peer, before_ms, told_ms, has_data });
+
+        has_cluster |= has_data && store.found() == Found::RunningCluster;
         let late = if has_cluster { LATE_REPLY_TIME_IN_CLUSTER } else { LATE_REPLY_TIME };
         let end = Instant::now() + late + began.elapsed() * 2;
         deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
-        let before_ms = reply.horizon_ms.unwrap_or(own_ms);
-        let has_data = reply.is_complete || is_source;
-        horizons.push(Horizon { peer, before_ms, told_ms: reply.horizon_ms, has_data });
     }
 
-    let waits = is_patient && !has_cluster;
-    let Some((before_ms, witnesses)) = witnesses(horizons) else { return Verdict::NoAnswer };
-    let is_current = before_ms <= saved_ms;
-    let is_own_horizon = witnesses.iter().any(|it| it.told_ms.is_none());
-    // This node has its own horizon from the source, so a current copy needs no reply from there.
-    let needs_source = awaits_source && !(is_own_horizon && is_current);
-    if waits && (needs_source || has_reader) {
+    let latest = horizons.into_iter().max_by_key(|it| (it.before_ms, it.has_data));
+    let Some(latest) = latest else { return Verdict::NoAnswer };
+    if !has_cluster && (may_learn_more || !awaited.is_empty()) && lasted < CHECKS_LATE_AFTER {
         return Verdict::TooEarly;
     }
-    if is_current {
+    if latest.before_ms <= saved_ms {
         return Verdict::Outdated(Vec::new());
     }
-    match lacked_by_all(&store, before_ms, &witnesses).await {
-        Some(ids) => Verdict::Outdated(ids),
-        None if is_patient && witnesses.len() > 1 => Verdict::TooEarly,
-        None => Verdict::NoAnswer,
-    }
-}
-
-/// The latest horizon, and the peers that must all lack an entry from before it. A peer that has told
-/// its horizon is enough. One that has told none may be empty, and would then lack every entry.
-fn witnesses<Peer>(mut horizons: Vec<Horizon<Peer>>) -> Option<(u64, Vec<Horizon<Peer>>)> {
-    horizons.sort_by_key(|it| Reverse((it.before_ms, it.has_data)));
-    let &Horizon { before_ms, told_ms, .. } = horizons.first()?;
-    match told_ms {
-        Some(_) => horizons.truncate(1),
-        None => horizons.retain(|it| it.has_data || it.told_ms.is_none()),
-    }
-    Some((before_ms, horizons))
-}
-
-async fn lacked_by_all(store: &Store, before_ms: u64, witnesses: &[Horizon]) -> Option<Vec<u64>> {
-    let (first, others) = witnesses.split_first()?;
-    let mut ids = lacked(store, before_ms, first).await?;
-    for witness in others {
-        if ids.is_empty() {
-            break;
-        }
-        let also: BTreeSet<u64> = lacked(store, before_ms, witness).await?.into_iter().collect();
-        ids.retain(|id| also.contains(id));
-    }
-    Some(ids)
+    lacked(&store, &latest).await.map_or(Verdict::NoAnswer, Verdict::Outdated)
 }
 
 async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Option<Message> {
@@ -130,12 +109,9 @@ async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Opt
 }
 
 /// The ids of the withheld entries from before the horizon, of which a peer has no version.
-async fn lacked(
-    store: &Store,
-    before_ms: u64,
-    Horizon { peer, told_ms, .. }: &Horizon,
-) -> Option<Vec<u64>> {
-    let Some(mut entries) = HandOver::of_withheld(&store.lock(), before_ms) else {
+async fn lacked(store: &Store, horizon: &Horizon) -> Option<Vec<u64>> {
+    let Horizon { peer, before_ms, told_ms, .. } = horizon;
+    let Some(mut entries) = HandOver::of_withheld(&store.lock(), *before_ms) else {
         return Some(Vec::new());
     };
     // A peer that has restarted since its first reply may lack everything.
@@ -155,26 +131,5 @@ async fn lacked(
         ids.extend(
             absent.map(|held| held.item).filter(|it| matches!(it, Item::Entry(_))).map(Item::id),
         );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_peer_that_tells_no_horizon_does_not_decide_alone() {
-        let silent = |peer| Horizon { peer, before_ms: 9, told_ms: None, has_data: false };
-        let told =
-            |peer, ms, has_data| Horizon { peer, before_ms: ms, told_ms: Some(ms), has_data };
-        let names = |horizons: Vec<Horizon<&'static str>>| {
-            let (before_ms, witnesses) = witnesses(horizons).unwrap();
-            (before_ms, witnesses.into_iter().map(|it| it.peer).collect::<Vec<_>>())
-        };
-
-        assert_eq!(names(vec![silent("a"), silent("b")]), (9, vec!["a", "b"]));
-        let mixed = vec![told("full", 5, true), told("empty", 0, false), silent("a")];
-        assert_eq!(names(mixed), (9, vec!["a", "full"]));
-        assert_eq!(names(vec![silent("a"), told("later", 12, false)]), (12, vec!["later"]));
     }
 }

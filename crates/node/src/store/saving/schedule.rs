@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Saving;
-use super::check::{Verdict, check};
+use super::check::{CHECKS_LATE_AFTER, Verdict, check};
 use super::restore::{self, Action};
 use super::saver::MapSaver;
 use crate::base::task::boxed;
@@ -28,9 +28,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// bounds.
 const CHECK_PAUSE_MIN: Duration = Duration::from_millis(50);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(5);
-
-/// After this time, checks without an answer are a problem, and any answer ends them.
-const CHECKS_LATE_AFTER: Duration = Duration::from_secs(30);
 
 /// Why the task touches the file.
 #[derive(Debug, PartialEq, Eq)]
@@ -128,7 +125,7 @@ impl<'a> Schedule<'a> {
                 if let Some(lasted) = lasted {
                     sleep((lasted / 4).clamp(CHECK_PAUSE_MIN, CHECK_PAUSE_MAX)).await;
                 }
-                check(store, lasted < Some(CHECKS_LATE_AFTER)).await
+                check(store, lasted.unwrap_or_default()).await
             }));
         }
     }

@@ -1,0 +1,104 @@
+//! An upgraded agent checks its maps file with peers of the previous release, which tell no horizon.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use headcount_tests::{Agent, Namespace, eventually, in_namespace, program};
+use tempfile::TempDir;
+
+use crate::upgrade::{previous, run};
+
+/// Agents at 127.0.0.1, 127.0.0.2 and so on.
+struct Hosts {
+    folder: TempDir,
+    previous: PathBuf,
+}
+
+impl Hosts {
+    fn start(&self, program: &Path, host: u8, seeds: &[u8]) -> Agent {
+        let name = format!("n{host}");
+        let mut command = Command::new(program);
+        command.args(["agent", "--name", &name, "--bind", &format!("127.0.0.{host}:7946")]);
+        command.args(["--http", "127.0.0.100:0", "--state"]).arg(self.folder.path().join(&name));
+        command.args(seeds.iter().map(|seed| format!("--seed=127.0.0.{seed}")));
+        Agent::spawn(&name, command)
+    }
+
+    /// Returns n1, which runs. The file of n3 has the same 100 entries, and no time.
+    fn first_and_file(&self) -> Agent {
+        let first = self.start(&self.previous, 1, &[]);
+        let mut third = self.start(&self.previous, 3, &[1]);
+        for key in 0..100 {
+            assert_eq!(first.send("PUT", &format!("/v1/maps/m/{key}"), "v").0, 204);
+        }
+        // Over half of the room for deletions, so that a node counts the older ones as forgotten.
+        let map = "d".repeat(250);
+        for key in 0..16_000 {
+            assert_eq!(first.send("DELETE", &format!("/v1/maps/{map}/{key:0250}"), "").0, 204);
+        }
+        eventually("n3 has all", || run(&third, "wait --caught-up").status.success());
+        third.signal("TERM");
+        third.wait();
+        first
+    }
+}
+
+fn entries(agent: &Agent) -> usize {
+    let (status, text) = agent.request("GET", "/v1/maps/m", "");
+    if status == 200 { text.matches("\"key\"").count() } else { 0 }
+}
+
+fn refuse_tcp(namespace: &Namespace, from: u8, to: u8) {
+    let link = format!("ip saddr 127.0.0.{from} ip daddr 127.0.0.{to}");
+    namespace.filter(&[format!("{link} tcp dport 7946 reject with tcp reset")]);
+}
+
+#[test]
+fn an_empty_peer_drops_nothing_when_the_full_one_dies_before_the_check() {
+    let Some(previous) = previous() else { return };
+    in_namespace("an_empty_peer_drops_nothing_when_the_full_one_dies_before_the_check", |net| {
+        let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
+        let first = hosts.first_and_file();
+        // n2 can join, but no transfer to it ends.
+        net.filter(&["ip daddr 127.0.0.2 tcp sport 7946 meta length > 4000 drop".to_owned()]);
+        let second = hosts.start(&hosts.previous, 2, &[1]);
+        eventually("n2 has joined", || second.members().len() > 1);
+        // n3 catches up with n1 by datagrams, but cannot check its file there.
+        refuse_tcp(net, 3, 1);
+        let third = hosts.start(program(), 3, &[2]);
+        eventually("n3 only waits for its check", || {
+            let wait = run(&third, "wait --caught-up --timeout 3s");
+            String::from_utf8_lossy(&wait.stderr).contains("has not restored")
+        });
+        first.kill();
+        eventually("n3 has restored its maps", || third.log().contains("restored its shared maps"));
+        assert_eq!(entries(&third), 100, "{}", third.log());
+    });
+}
+
+#[test]
+fn an_old_file_revives_nothing_although_most_peers_take_no_connection() {
+    let Some(previous) = previous() else { return };
+    in_namespace("an_old_file_revives_nothing_although_most_peers_take_no_connection", |net| {
+        let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
+        let first = hosts.first_and_file();
+        // The peers lack five entries of the file, and have no trace of a deletion.
+        let mut third = hosts.start(&hosts.previous, 3, &[1]);
+        assert!(run(&third, "wait --members 2 --caught-up").status.success());
+        let others = [2, 4, 5].map(|host| hosts.start(&hosts.previous, host, &[1]));
+        assert!(others.iter().all(|it| run(it, "wait --members 5 --caught-up").status.success()));
+        net.partition(&["127.0.0.3"], &["127.0.0.1", "127.0.0.2", "127.0.0.4", "127.0.0.5"]);
+        let old = "2020-01-01T00:00:00Z";
+        for key in 100..105 {
+            assert_eq!(third.send("PUT", &format!("/v1/maps/m/{key}?written={old}"), "v").0, 204);
+        }
+        third.signal("TERM");
+        third.wait();
+        net.heal();
+
+        [1, 4, 5].into_iter().for_each(|host| refuse_tcp(net, 3, host));
+        let third = hosts.start(program(), 3, &[2]);
+        eventually("n3 has restored its maps", || third.log().contains("restored its shared maps"));
+        assert_eq!([&third, &first].map(entries), [100, 100], "{}", third.log());
+    });
+}

@@ -7,5 +7,6 @@ mod messages;
 mod model;
 mod pair;
 mod room;
+mod saved;
 mod sources;
 mod store;

@@ -18,6 +18,7 @@
 //! ```
 
 mod jobs;
+mod losses;
 mod own_keys;
 mod term;
 
@@ -136,6 +137,10 @@ impl Assignment {
         ranked.into_iter().take(count).map(|(_, member)| member).collect()
     }
 
+    fn has(&self, id: MemberId) -> bool {
+        self.members.iter().any(|(member, _)| *member == id)
+    }
+
     fn get(&self, name: &Name) -> Option<&Member> {
         let at = self.members.binary_search_by(|(_, member)| member.name().cmp(name)).ok()?;
         self.members.get(at).map(|(_, member)| &**member)
@@ -168,9 +173,22 @@ pub struct Change {
     all: Assignment,
     /// The members that had keys all that time, without a restart.
     steady: BTreeSet<MemberId>,
+    /// The members of `old` that had no keys at some time since. `None` if events were missed.
+    dropped: Option<BTreeSet<MemberId>>,
 }
 
 impl Change {
+    /// An assignment that gives a member only the keys that it had throughout this change. `None`
+    /// if `old` and `new` tell those.
+    fn kept_by(&self, id: MemberId) -> Option<Assignment> {
+        let is_back = |dropped: &BTreeSet<MemberId>| dropped.contains(&id) && self.new.has(id);
+        if self.dropped.as_ref().is_none_or(is_back) {
+            return Some(Assignment::default());
+        }
+        let is_guest = |it: &Member| self.old.get(it.name()).or(self.new.get(it.name())).is_none();
+        self.all.members().any(is_guest).then(|| self.all.clone())
+    }
+
     /// The members that need a copy of `key` after this change, given `count` replicas per key.
     /// These members are replicas of the key in the new assignment, but were not replicas in the
     /// old assignment. A replica also counts as new if it has restarted, or was removed from the
@@ -258,7 +276,7 @@ impl Changes {
             return None;
         }
         let old = std::mem::replace(&mut self.reported, new.clone());
-        Some(Change { old, new, all, steady })
+        Some(Change { old, new, all, steady, dropped: (!has_gap).then_some(dropped) })
     }
 }
 

@@ -1,4 +1,6 @@
-//! Counts that show a doubt or a lost majority to a reader that has missed it.
+//! Shows a doubt, a lost majority or a verdict to a reader that has missed it.
+
+use headcount_state::Time;
 
 use crate::presence::doubt::Doubt;
 
@@ -12,6 +14,8 @@ pub(crate) struct Lapses {
     pub(crate) other_doubt: u64,
     /// Grows while the node has no majority.
     pub(crate) no_majority: u64,
+    /// When the node last learned that it had been declared failed.
+    pub(crate) refuted_at: Option<Time>,
 }
 
 impl Lapses {

@@ -41,6 +41,28 @@ impl Hosts {
         third.wait();
         first
     }
+
+    /// Gives the file of n3 five old entries that n1 lacks, as after forgotten deletions.
+    fn add_outdated_entries(&self, namespace: &Namespace) {
+        let mut third = self.start(&self.previous, 3, &[1]);
+        assert!(run(&third, "wait --members 2 --caught-up").status.success());
+        namespace.partition(&["127.0.0.3"], &["127.0.0.1"]);
+        for key in 100..105 {
+            let path = format!("/v1/maps/m/{key}?written=2020-01-01T00:00:00Z");
+            assert_eq!(third.send("PUT", &path, "v").0, 204);
+        }
+        third.signal("TERM");
+        third.wait();
+        namespace.heal();
+    }
+
+    /// Starts n2, which can join, but completes no transfer.
+    fn empty_peer(&self, namespace: &Namespace) -> Agent {
+        namespace.filter(&["ip daddr 127.0.0.2 tcp sport 7946 meta length > 4000 drop".to_owned()]);
+        let second = self.start(&self.previous, 2, &[1]);
+        eventually("n2 has joined", || second.members().len() > 1);
+        second
+    }
 }
 
 fn entries(agent: &Agent) -> usize {
@@ -59,10 +81,7 @@ fn an_empty_peer_drops_nothing_when_the_full_one_dies_before_the_check() {
     in_namespace("an_empty_peer_drops_nothing_when_the_full_one_dies_before_the_check", |net| {
         let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
         let first = hosts.first_and_file();
-        // n2 can join, but no transfer to it ends.
-        net.filter(&["ip daddr 127.0.0.2 tcp sport 7946 meta length > 4000 drop".to_owned()]);
-        let second = hosts.start(&hosts.previous, 2, &[1]);
-        eventually("n2 has joined", || second.members().len() > 1);
+        let _second = hosts.empty_peer(net);
         // n3 catches up with n1 by datagrams, but cannot check its file there.
         refuse_tcp(net, 3, 1);
         let third = hosts.start(program(), 3, &[2]);
@@ -82,22 +101,44 @@ fn an_old_file_revives_nothing_although_most_peers_take_no_connection() {
     in_namespace("an_old_file_revives_nothing_although_most_peers_take_no_connection", |net| {
         let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
         let first = hosts.first_and_file();
-        // The peers lack five entries of the file, and have no trace of a deletion.
-        let mut third = hosts.start(&hosts.previous, 3, &[1]);
-        assert!(run(&third, "wait --members 2 --caught-up").status.success());
+        hosts.add_outdated_entries(net);
         let others = [2, 4, 5].map(|host| hosts.start(&hosts.previous, host, &[1]));
-        assert!(others.iter().all(|it| run(it, "wait --members 5 --caught-up").status.success()));
-        net.partition(&["127.0.0.3"], &["127.0.0.1", "127.0.0.2", "127.0.0.4", "127.0.0.5"]);
-        let old = "2020-01-01T00:00:00Z";
-        for key in 100..105 {
-            assert_eq!(third.send("PUT", &format!("/v1/maps/m/{key}?written={old}"), "v").0, 204);
-        }
-        third.signal("TERM");
-        third.wait();
-        net.heal();
-
+        assert!(others.iter().all(|it| run(it, "wait --members 4 --caught-up").status.success()));
         [1, 4, 5].into_iter().for_each(|host| refuse_tcp(net, 3, host));
         let third = hosts.start(program(), 3, &[2]);
+        eventually("n3 has restored its maps", || third.log().contains("restored its shared maps"));
+        assert_eq!([&third, &first].map(entries), [100, 100], "{}", third.log());
+    });
+}
+
+#[test]
+fn a_peer_that_has_started_an_empty_cluster_drops_nothing() {
+    let Some(previous) = previous() else { return };
+    in_namespace("a_peer_that_has_started_an_empty_cluster_drops_nothing", |_| {
+        let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
+        hosts.first_and_file().kill();
+        let second = hosts.start(&hosts.previous, 2, &[]);
+        // After 3 s, it counts as a running cluster.
+        std::thread::sleep(std::time::Duration::from_secs(5));
+        let third = hosts.start(program(), 3, &[2]);
+        eventually("n3 has restored its maps", || third.log().contains("restored its shared maps"));
+        assert_eq!(entries(&third), 100, "{}", third.log());
+        eventually("n2 has them too", || entries(&second) == 100);
+    });
+}
+
+#[test]
+fn an_empty_peer_releases_no_file_while_the_full_one_takes_no_connection() {
+    let Some(previous) = previous() else { return };
+    in_namespace("an_empty_peer_releases_no_file_while_the_full_one_takes_no_connection", |net| {
+        let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
+        let first = hosts.first_and_file();
+        hosts.add_outdated_entries(net);
+        let _second = hosts.empty_peer(net);
+        refuse_tcp(net, 3, 1);
+        let third = hosts.start(program(), 3, &[2]);
+        eventually("n3 shows its file", || entries(&third) == 105);
+        net.heal();
         eventually("n3 has restored its maps", || third.log().contains("restored its shared maps"));
         assert_eq!([&third, &first].map(entries), [100, 100], "{}", third.log());
     });

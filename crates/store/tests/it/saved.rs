@@ -34,7 +34,12 @@ fn an_empty_member_does_not_catch_up_with_one_that_only_waits_for_its_check() {
             owner.set_complete();
         }
 
+        let busy = MapName { name: "busy".into(), lifetime_s: 0 };
         for now in (0..20_000).step_by(50).map(Time::from_millis) {
+            // So each reply has some entries.
+            for key in (0..30).filter(|_| has_caught_up) {
+                owner.put(now, &busy, key.to_string(), Some(vec![7; 2_000].into()), None).unwrap();
+            }
             exchange(now, &mut reader, &mut owner);
             exchange(now, &mut owner, &mut reader);
         }

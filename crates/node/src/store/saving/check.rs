@@ -19,7 +19,8 @@ const LATE_REPLY_TIME: Duration = Duration::from_secs(2);
 /// The same, once a running cluster has replied. Its members agree on their horizon.
 const LATE_REPLY_TIME_IN_CLUSTER: Duration = Duration::from_millis(50);
 
-/// After this time, checks without an answer are a problem, and any answer ends them.
+/// After this time, checks without an answer are a problem, and no peer that is still reading
+/// its copy is awaited.
 pub(super) const CHECKS_LATE_AFTER: Duration = Duration::from_secs(30);
 
 /// A peer of release 0.2.0 says only in a datagram that it has the data. It gets this long.
@@ -93,27 +94,43 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
         deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
     }
 
+    let has_data = horizons.iter().any(|it| it.has_data);
     let latest = horizons.into_iter().max_by_key(|it| (it.before_ms, it.has_data));
     let Some(latest) = latest else { return Verdict::NoAnswer };
-    if !has_cluster && (may_learn_more || !awaited.is_empty()) && lasted < CHECKS_LATE_AFTER {
+    let is_patient = lasted < CHECKS_LATE_AFTER;
+    if !has_cluster && is_patient && (may_learn_more || !awaited.is_empty()) {
         return Verdict::TooEarly;
     }
-    if latest.before_ms <= saved_ms {
-        return Verdict::Outdated(Vec::new());
+    if !has_data && !awaited.is_empty() {
+        return Verdict::NoAnswer;
     }
-    lacked(&store, &latest).await.map_or(Verdict::NoAnswer, Verdict::Outdated)
+    outdated(&store, &latest, saved_ms).await.map_or(Verdict::NoAnswer, Verdict::Outdated)
+}
+
+/// The ids of the withheld entries that a peer lacks, and may have deleted.
+async fn outdated(store: &Store, horizon: &Horizon, saved_ms: u64) -> Option<Vec<u64>> {
+    let mut before_ms = horizon.before_ms;
+    if before_ms > saved_ms && horizon.told_ms.is_none() {
+        // The tombstones of the copy say nothing about a peer that never had them.
+        let deletions = HandOver::of_withheld_deletions(&store.lock());
+        let lacked = BTreeSet::from_iter(lacked(store, horizon, deletions).await?);
+        before_ms = store.lock().horizon_without_ms(&lacked);
+    }
+    if before_ms <= saved_ms {
+        return Some(Vec::new());
+    }
+    let entries = HandOver::of_withheld(&store.lock(), before_ms);
+    lacked(store, horizon, entries).await
 }
 
 async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Option<Message> {
     store.ask(peer.id(), Message { horizon_ms: Some(0), ..request }).await
 }
 
-/// The ids of the withheld entries from before the horizon, of which a peer has no version.
-async fn lacked(store: &Store, horizon: &Horizon) -> Option<Vec<u64>> {
-    let Horizon { peer, before_ms, told_ms, .. } = horizon;
-    let Some(mut entries) = HandOver::of_withheld(&store.lock(), *before_ms) else {
-        return Some(Vec::new());
-    };
+/// The ids of those entries of which a peer has no version.
+async fn lacked(store: &Store, horizon: &Horizon, entries: Option<HandOver>) -> Option<Vec<u64>> {
+    let Horizon { peer, told_ms, .. } = horizon;
+    let Some(mut entries) = entries else { return Some(Vec::new()) };
     // A peer that has restarted since its first reply may lack everything.
     let ask = async |request| {
         let reply = ask_with_horizon(store, peer, request).await?;

@@ -4,7 +4,10 @@
 //! the build of every program that embeds a node. Boxed futures with the same output share that
 //! code, for one more allocation per task.
 
+use std::any::Any;
+use std::future::poll_fn;
 use std::pin::Pin;
+use std::task::Poll;
 
 use tokio::task::JoinHandle;
 use tracing::Span;
@@ -51,4 +54,23 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
     let span = node_span();
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(move || span.in_scope(work));
     tokio::task::spawn_blocking(work)
+}
+
+/// Unlike tokio's `yield_now`, this wakes an idle thread. That thread can continue the task, and
+/// drives the timers and sockets, if another task blocks this one.
+pub(crate) async fn yield_to_any_thread() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+pub(crate) fn message_of(panic: &dyn Any) -> &str {
+    let owned = || panic.downcast_ref::<String>().map(String::as_str);
+    panic.downcast_ref::<&str>().copied().or_else(owned).unwrap_or("no message")
 }

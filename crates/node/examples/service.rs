@@ -1,4 +1,5 @@
-//! An HTTP service that shards its work over the members of a cluster. Run it in several terminals:
+//! An HTTP service that shards work **without state** over the members of a cluster: any replica of
+//! a key may do its work. If a key has state, copy the example `rooms`. Run it in several terminals:
 //!
 //! ```sh
 //! cargo run -p headcount --example service                                      # the first member
@@ -166,9 +167,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let server =
         axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
     let server = tokio::spawn(server.into_future());
-    // Until the node has joined, /work and /ready answer 503, and /health says why.
+    // Until the node has its cluster's data, it gets no keys, and /ready answers 503.
     let joining = async {
-        node.ready().await?;
+        node.ready_with_data().await?;
         node.set_serving(Serving::Serving).await
     };
     tokio::select! {

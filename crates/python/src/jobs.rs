@@ -74,6 +74,10 @@ impl Jobs {
         Ok(())
     }
 
+    fn takes_requests(&self) -> bool {
+        self.runner.get().is_ok_and(|runner| runner.takes_requests())
+    }
+
     /// Begins the stop. A second call can shorten the grace.
     fn stop(&self, grace: f64) -> PyResult<()> {
         // The first poll begins the stop, which then goes on without this future.

@@ -197,6 +197,10 @@ impl Node {
         self.run(|node| async move { node.ready().await })
     }
 
+    fn ready_with_data(&self) -> PyResult<Source> {
+        self.run(|node| async move { node.ready_with_data().await })
+    }
+
     fn catching_up(&self) -> PyResult<Source> {
         self.run(|node| async move { Ok(node.catching_up().await) })
     }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Node;
+use crate::base::error::NodeError;
 use crate::diagnosis::old_release;
 use crate::published::command::Command;
 
@@ -28,9 +29,9 @@ impl fmt::Debug for VoterProgress {
 }
 
 impl Node {
-    /// The test for a readiness probe: whether this node [is ready](Node::is_ready), and has
-    /// received the keys and shared maps of its peers. A deploy that waits for it does not stop the
-    /// last member that has the maps.
+    /// Whether this node [is ready](Node::is_ready), and has received the keys and shared maps of its
+    /// peers. A deploy that waits for it does not stop the last member that has the maps. For a load
+    /// balancer, use [`takes_requests`](crate::ownership::Jobs::takes_requests).
     ///
     /// A node that expects peers but knows no live one does not wait for their data. Once the
     /// method has returned true, it equals `is_ready`.
@@ -38,6 +39,18 @@ impl Node {
         // The store may begin to compare itself with the peers.
         let _runtime = self.runtime().enter();
         self.is_ready() && self.inner.store.holder().allows_readiness()
+    }
+
+    /// Waits until [`Node::is_ready_with_data`]. A service then sets its state to
+    /// [`Serving`](crate::Serving::Serving). Meanwhile, [`Node::problems`] says what is wrong. Cancel
+    /// safe.
+    ///
+    /// # Errors
+    /// [`NodeError::Stopped`] if the node stops first.
+    pub async fn ready_with_data(&self) -> Result<(), NodeError> {
+        self.ready().await?;
+        self.inner.store.holder().readiness_allowed().await;
+        self.ready().await
     }
 
     /// Describes what this node is still waiting for after startup, or returns `None` once the node

@@ -20,6 +20,7 @@
 mod jobs;
 mod losses;
 mod own_keys;
+mod readiness;
 mod term;
 
 use std::cmp::Reverse;

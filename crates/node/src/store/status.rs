@@ -14,6 +14,8 @@ pub(super) struct Status {
     pub(super) is_running: bool,
     pub(super) is_ready: bool,
     pub(super) knows_other_host: bool,
+    /// See [`Store::is_settled`].
+    pub(super) is_settled: bool,
     /// See [`Store::is_sole`].
     pub(super) is_sole: bool,
     pub(super) found: Found,

@@ -26,6 +26,7 @@ async fn a_future_is_send_and_sync_and_does_nothing_until_it_is_polled() {
     drop_unpolled(node.call("n1", "echo", ""));
     drop_unpolled(node.view_of("n1"));
     drop_unpolled(node.catching_up());
+    drop_unpolled(node.ready_with_data());
     drop_unpolled(node.store().refresh(SECOND));
     drop_unpolled(headcount::internal::lookup("localhost:1"));
     drop_unpolled(Inspector::new(&Node::builder("test")));

@@ -146,7 +146,7 @@ class BaseNode:
 
     @property
     def is_ready_with_data(self) -> bool:
-        """The test for a readiness probe: whether the node `is_ready`, and has the keys and shared maps of its peers.
+        """Whether the node `is_ready`, and has the keys and shared maps of its peers.
 
         A node that expects peers but knows no live one does not wait for their data. Once this has been true, it
         equals `is_ready`.
@@ -218,7 +218,8 @@ class BaseNode:
         `tags={}` selects all members, so an agent that joins gets keys too. No selection raises `ConfigError`.
 
         The stream yields the present `Ownership`, and a new one whenever the `assignment` or the `doubt` changes. A
-        slow reader gets only the latest. When the node stops, a last item owns no key.
+        slow reader skips items, but no loss: if a key may have had another owner since the last item, the next item
+        does not own it, and the present ownership follows. When the node stops, a last item owns no key.
 
         With `go_on_alone_after`, a serving node with these tags takes every key once the stream has seen it "alone"
         for that many seconds. A network partition then gives a key two owners. Nothing changes outside the stream:

@@ -86,6 +86,15 @@ class Jobs:
             raise ConfigError("keys: these jobs follow a shared map; write to the map instead")
         self._native.set_keys(to_keys(keys))
 
+    @property
+    def takes_requests(self) -> bool:
+        """The test for a load balancer: the node is serving, has its cluster's data, and knows an owner for each key.
+
+        With `require_quorum`, a voter must also vote. Whatever starts hosts in order, restarts them or lists seeds must
+        use `Node.is_ready_with_data`, or it waits for ever.
+        """
+        return self._native.takes_requests()
+
     def running(self) -> list[str]:
         """Return the keys whose jobs run on this node now, sorted.
 

@@ -81,6 +81,10 @@ class Node(BaseNode):
         """Wait until this node is part of its cluster. Meanwhile `problems` says why it is not."""
         await result(self._node.ready())
 
+    async def ready_with_data(self) -> None:
+        """Wait until `is_ready_with_data`. A service then sets its state to "serving"."""
+        await result(self._node.ready_with_data())
+
     async def catching_up(self) -> str | None:
         """Say what this node still waits for since its start, or return None if a deploy may stop the next member.
 

@@ -97,6 +97,10 @@ class Node(BaseNode):
         """Wait until this node is part of its cluster. Meanwhile `problems` says why it is not."""
         result_blocking(self._node.ready(), timeout)
 
+    def ready_with_data(self, *, timeout: float | None = None) -> None:
+        """Wait until `is_ready_with_data`. A service then sets its state to "serving"."""
+        result_blocking(self._node.ready_with_data(), timeout)
+
     def catching_up(self) -> str | None:
         """Say what this node still waits for since its start, or return None if a deploy may stop the next member.
 

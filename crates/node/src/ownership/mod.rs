@@ -20,6 +20,7 @@
 mod jobs;
 mod losses;
 mod own_keys;
+mod owned_map;
 mod readiness;
 mod term;
 
@@ -39,6 +40,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub use self::jobs::{Job, Jobs};
 pub use self::own_keys::{Ownership, OwnershipChanges};
+pub use self::owned_map::{LoadError, OwnedMap, OwnedValue};
 use crate::base::task::boxed;
 use crate::handle::Node;
 use crate::published::Shared;

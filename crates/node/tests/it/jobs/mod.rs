@@ -52,7 +52,7 @@ async fn lone_worker() -> (Cluster, Node) {
     (cluster, node)
 }
 
-fn in_virtual_time<T>(work: impl Future<Output = T>) -> T {
+pub(crate) fn in_virtual_time<T>(work: impl Future<Output = T>) -> T {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().expect("a runtime").block_on(work)
 }

@@ -1,0 +1,195 @@
+//! The map for the state of owned keys.
+
+mod histories;
+
+use std::convert::Infallible;
+use std::future::{pending, ready};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use headcount::Serving;
+use headcount::ownership::{LoadError, OwnedMap, OwnedValue};
+use headcount::testing::Cluster;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+type Moved = Arc<Mutex<Vec<(String, u64)>>>;
+
+/// The map of n0, and the values that have moved away.
+async fn map_among(nodes: usize) -> (Cluster, OwnedMap<u64>, Moved) {
+    let cluster = Cluster::start(nodes).await;
+    sleep(SECOND * 20).await;
+    let (map, moved) = (cluster.node("n0").watch_ownership(|_| true).into_map(), Moved::default());
+    let list = Arc::clone(&moved);
+    map.on_move(move |key, value| list.lock().expect("no panic").push((key.to_owned(), value)));
+    (cluster, map, moved)
+}
+
+/// The value of a key, which is `value` if it is loaded now.
+async fn get(
+    map: &OwnedMap<u64>,
+    key: &str,
+    value: u64,
+) -> Result<OwnedValue<u64>, LoadError<Infallible>> {
+    map.get_or_load(key, || ready(Ok(value))).await
+}
+
+fn key_of(map: &OwnedMap<u64>, member: &str) -> String {
+    let is_owner = |key: &String| map.owner(key).is_some_and(|it| it.name() == member);
+    (0..100).map(|key| key.to_string()).find(is_owner).expect("a key")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_loads_once_and_different_keys_load_in_parallel() {
+    let (_cluster, map, _) = map_among(1).await;
+    let (loads, began, mut callers) =
+        (Arc::new(AtomicUsize::new(0)), Instant::now(), JoinSet::new());
+    for number in 0..100 {
+        let (map, loads) = (map.clone(), Arc::clone(&loads));
+        callers.spawn(async move {
+            let load = async || {
+                loads.fetch_add(1, Ordering::Relaxed);
+                sleep(SECOND).await;
+                Ok::<_, Infallible>(0)
+            };
+            *map.get_or_load(&(number % 10).to_string(), load).await.unwrap() += 1;
+        });
+    }
+    callers.join_all().await;
+    assert_eq!((loads.load(Ordering::Relaxed), began.elapsed().as_secs()), (10, 1));
+    assert_eq!((*get(&map, "3", 0).await.unwrap(), map.len()), (10, 10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_fails_or_is_cancelled_leaves_nothing_and_the_next_caller_loads() {
+    let (_cluster, map, _) = map_among(1).await;
+    let failed = map.get_or_load("k", || ready(Err("no database"))).await;
+    assert_eq!((failed.unwrap_err(), map.len()), (LoadError::Failed("no database"), 0));
+    let endless = || timeout(SECOND, map.get_or_load::<Infallible, _>("k", pending));
+    assert!(endless().await.is_err() && map.is_empty());
+    let (cancelled, next) = tokio::join!(biased; endless(), get(&map, "k", 7));
+    assert_eq!((cancelled.is_err(), *next.unwrap()), (true, 7));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_of_another_member_names_its_owner() {
+    let (_cluster, map, _) = map_among(2).await;
+    let error = get(&map, &key_of(&map, "n1"), 0).await.unwrap_err();
+    assert!(matches!(error, LoadError::NotOwner { owner: Some(name) } if name == "n1"));
+    assert!(map.is_empty() && map.takes_requests());
+}
+
+#[tokio::test(start_paused = true)]
+async fn remove_and_retain_take_values_without_a_move_and_retain_skips_one_in_use() {
+    let (_cluster, map, moved) = map_among(1).await;
+    for number in 0..10 {
+        get(&map, &number.to_string(), number).await.unwrap();
+    }
+    assert_eq!((map.remove("9").await, map.remove("9").await), (Some(9), None));
+    let in_use = get(&map, "0", 0).await.unwrap();
+    map.retain(|_, value| *value > 5).await;
+    assert!(in_use.is_owned() && timeout(SECOND, map.remove("0")).await.is_err());
+    assert_eq!((map.len(), moved.lock().unwrap().len()), (4, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_moves_only_the_keys_of_the_new_member_and_a_drain_the_rest() {
+    let (mut cluster, map, moved) = map_among(1).await;
+    for number in 0..1_000 {
+        get(&map, &number.to_string(), number).await.unwrap();
+    }
+    cluster.add("n1", |it| it).await;
+    sleep(SECOND * 5).await;
+    let is_given = |(key, value): &(String, u64)| {
+        *key == value.to_string() && map.owner(key).unwrap().name() == "n1"
+    };
+    assert!(moved.lock().unwrap().iter().all(is_given) && (400..600).contains(&map.len()));
+    assert_eq!(moved.lock().unwrap().len() + map.len(), 1_000);
+
+    let key = key_of(&map, "n0");
+    let mut in_use = get(&map, &key, 0).await.unwrap();
+    cluster.node("n0").set_serving(Serving::Draining).await.unwrap();
+    sleep(SECOND).await;
+    assert!(!in_use.is_owned() && map.len() == 1 && !map.takes_requests());
+    *in_use = 5_000;
+    drop(in_use);
+    assert_eq!((moved.lock().unwrap().last(), map.len()), (Some(&(key, 5_000)), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_drops_the_values_without_a_move_also_one_that_is_in_use_or_loading() {
+    let (mut cluster, map, moved) = map_among(3).await;
+    let owned =
+        (0..).map(|key| key.to_string()).filter(|key| map.owner(key).unwrap().name() == "n0");
+    let [idle, used, loading] = &owned.take(3).collect::<Vec<_>>()[..] else { unreachable!() };
+    get(&map, idle, 1).await.unwrap();
+    let in_use = get(&map, used, 1).await.unwrap();
+    let stall = async || {
+        cluster.freeze("n0").await;
+        sleep(SECOND * 10).await;
+        assert!(map.owner(idle).is_none() && !map.takes_requests());
+        cluster.thaw("n0");
+        sleep(SECOND * 20).await;
+        Ok::<_, Infallible>(1)
+    };
+    let error = map.get_or_load(loading, stall).await.unwrap_err();
+    assert!(matches!(error, LoadError::NotOwner { owner: Some(name) } if name == "n0"));
+    assert!(!in_use.is_owned());
+    drop(in_use);
+    for key in [idle, used, loading] {
+        assert_eq!(*get(&map, key, 2).await.unwrap(), 2);
+    }
+    assert_eq!(*moved.lock().unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_access_notices_a_loss_before_any_other_task_runs() {
+    let (mut cluster, map, _) = map_among(2).await;
+    let key = key_of(&map, "n0");
+    let in_use = get(&map, &key, 1).await.unwrap();
+    cluster.freeze("n0").await;
+    sleep(SECOND / 10).await;
+    // Its first poll moves the clock, and yields to no task.
+    let _ = std::pin::pin!(tokio::time::advance(SECOND * 10))
+        .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+    assert!(!in_use.is_owned() && map.owner(&key).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pass_over_many_keys_lets_other_tasks_run_and_survives_a_panic_of_on_move() {
+    let (mut cluster, map, _) = map_among(1).await;
+    for number in 0..50_000 {
+        get(&map, &number.to_string(), number).await.unwrap();
+    }
+    let moves = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&moves);
+    map.on_move(move |_, _| assert_ne!(counter.fetch_add(1, Ordering::Relaxed), 0, "expected"));
+    cluster.add("n1", |it| it.serving(Serving::Starting)).await;
+    sleep(SECOND * 5).await;
+    cluster.node("n1").set_serving(Serving::Serving).await.unwrap();
+    while moves.load(Ordering::Relaxed) == 0 {
+        tokio::time::advance(SECOND / 1_000).await;
+    }
+    assert!(moves.load(Ordering::Relaxed) < 12_000, "{moves:?}");
+    sleep(SECOND).await;
+    assert_eq!(moves.load(Ordering::Relaxed) + map.len(), 50_000);
+    assert!(map.len() < 26_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_values_end_with_the_node_or_with_the_map() {
+    for stops in [true, false] {
+        let (cluster, value) = (Cluster::start(1).await, Arc::new(()));
+        let map = cluster.node("n0").watch_ownership(|_| true).into_map();
+        map.get_or_load("k", || ready(Ok::<_, Infallible>(Arc::clone(&value)))).await.unwrap();
+        let _map = stops.then_some(map);
+        if stops {
+            cluster.node("n0").shutdown().await;
+        }
+        sleep(SECOND).await;
+        assert_eq!(Arc::strong_count(&value), 1);
+    }
+}

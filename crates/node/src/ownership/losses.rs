@@ -101,7 +101,9 @@ impl Absences {
         let mut has_returned = false;
         while let Poll::Ready(Some((event, at))) = self.events.poll_next_stamped(context) {
             let mut follow = |member: &Member, head_start| {
-                if member.serving() == Serving::Serving && select(member) {
+                // An operator may drain a peer while it is cut off.
+                let takes_keys = member.serving() == Serving::Serving && select(member);
+                if takes_keys || self.absent.contains_key(&member.id()) {
                     has_returned |= self.follow(member, at, head_start);
                 }
             };

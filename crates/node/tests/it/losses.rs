@@ -151,6 +151,17 @@ async fn a_peer_that_may_have_gone_on_alone_takes_all_keys_when_it_returns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_has_gone_on_alone_takes_all_keys_even_if_it_returns_draining() {
+    let (cluster, node) = workers(&["a", "b", "c"], |it| it).await;
+    let mut changes = node.watch_ownership(is_worker).go_on_alone_after(SECOND * 10);
+    cluster.cut(["c"], ["a", "b"]);
+    items(&mut changes).await;
+    cluster.node("c").set_serving(Serving::Draining).await.unwrap();
+    cluster.heal();
+    assert_eq!(items(&mut changes).await, [0, share(&node)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn both_sides_of_a_partition_lose_all_keys_a_detection_time_after_it_heals() {
     let (cluster, a) = workers(&["a", "b", "c", "d"], |it| it).await;
     let [mut one, mut other] = [&a, cluster.node("d")].map(|it| it.watch_ownership(is_worker));

@@ -172,9 +172,13 @@ impl<T> Entries<T> {
 
     /// `value` is the entry's locked value.
     fn retire(&self, entry: &Arc<Entry<T>>, value: &mut Option<T>) {
+        if value.is_some() {
+            // The process may have stalled since the key moved.
+            entry.follow(&self.reader.read());
+        }
         let standing = std::mem::replace(&mut *lock(&entry.standing), Standing::Void);
-        if let Some(value) = value.take().filter(|_| standing == Standing::Moved) {
-            self.hand_to_application(&entry.key, value);
+        if let Some(value) = value.take() {
+            self.release(&entry.key, value, matches!(standing, Standing::Moved(_)));
         }
         let mut shard = lock(self.shard(&entry.key));
         if shard.get(&entry.key).is_some_and(|listed| Arc::ptr_eq(listed, entry)) {
@@ -182,15 +186,20 @@ impl<T> Entries<T> {
         }
     }
 
-    fn hand_to_application(&self, key: &str, value: T) {
-        let Some(on_move) = lock(&self.on_move).clone() else { return };
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| on_move(key, value))) {
+    /// Hands a value to the application if it has moved, and drops it otherwise.
+    fn release(&self, key: &str, value: T, has_moved: bool) {
+        let on_move = lock(&self.on_move).clone().filter(|_| has_moved);
+        let release = || match on_move {
+            Some(on_move) => on_move(key, value),
+            None => drop(value),
+        };
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(release)) {
             // Not a `Problem`: it concerns one value.
             tracing::event!(
                 parent: &self.span,
                 Level::ERROR,
                 panic = message_of(&*panic),
-                "the function of on_move has panicked, so the value of {key:?} is lost"
+                "on_move or the destructor has panicked for the value of {key:?}"
             );
         }
     }

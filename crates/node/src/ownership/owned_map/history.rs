@@ -10,15 +10,16 @@ use tokio::sync::Notify;
 use tokio::task::coop::unconstrained;
 
 use super::lock;
-use crate::ownership::own_keys::{OwnershipChanges, Step};
+use crate::ownership::own_keys::{Ownership, OwnershipChanges, Step};
 
 /// What has become of a key since its entry was made.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
     /// This node has owned the key in all steps before the one with this number.
     Kept(usize),
-    /// The key went to another member, and had no other owner before.
-    Moved,
+    /// The key went to another member, and had no other owner before. No step before the one with
+    /// this number has taken all keys since.
+    Moved(usize),
     /// Another member may have owned the key, or the entry was removed.
     Void,
 }
@@ -52,16 +53,17 @@ impl History {
 
     /// Applies the steps that a standing has not seen.
     pub(super) fn follow(&self, key: &str, standing: Standing) -> Standing {
-        let Standing::Kept(next) = standing else { return standing };
+        let (Standing::Kept(next) | Standing::Moved(next)) = standing else { return standing };
+        let mut has_moved = matches!(standing, Standing::Moved(_));
         for Step { kept, present } in self.steps.iter().skip(next.saturating_sub(self.first)) {
-            if kept.as_ref().is_some_and(|kept| !kept.owns(key)) {
+            let is_lost = |kept: &Ownership| !kept.has_owners() || !has_moved && !kept.owns(key);
+            if kept.as_ref().is_some_and(is_lost) || !present.has_owners() {
                 return Standing::Void;
             }
-            if !present.owns(key) {
-                return if present.has_owners() { Standing::Moved } else { Standing::Void };
-            }
+            has_moved |= !present.owns(key);
         }
-        Standing::Kept(next.max(self.end()))
+        let next = next.max(self.end());
+        if has_moved { Standing::Moved(next) } else { Standing::Kept(next) }
     }
 }
 

@@ -101,7 +101,9 @@ async fn drop_lost_values<T>(entries: Weak<Entries<T>>, changed: Arc<Notify>) {
             entries.reader.forget_before(passed);
         }
         if history.has_ended {
-            return;
+            // The function may hold a clone of the map.
+            let on_move = lock(&entries.on_move).take();
+            return drop(on_move);
         }
         drop(entries);
         changed.notified().await;
@@ -164,7 +166,8 @@ impl<T> OwnedMap<T> {
     /// has joined or this node drains. It is called once nobody uses the value, and must not block.
     ///
     /// A value that may be outdated, as after a doubt, is dropped instead. A leave begins with a doubt,
-    /// so drain first, and wait until the map [is empty](OwnedMap::is_empty).
+    /// so drain first, and wait until the map [is empty](OwnedMap::is_empty). The map holds the function
+    /// until the node stops.
     pub fn on_move(&self, on_move: impl Fn(&str, T) + Send + Sync + 'static) {
         *lock(&self.entries.on_move) = Some(Arc::new(on_move));
     }

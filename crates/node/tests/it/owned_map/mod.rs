@@ -146,6 +146,20 @@ async fn a_stall_drops_the_values_without_a_move_also_one_that_is_in_use_or_load
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_value_that_has_moved_while_in_use_is_dropped_after_a_stall() {
+    let (mut cluster, map, moved) = map_among(3).await;
+    let in_use = get(&map, &key_of(&map, "n0"), 1).await.unwrap();
+    cluster.node("n0").set_serving(Serving::Draining).await.unwrap();
+    sleep(SECOND).await;
+    cluster.freeze("n0").await;
+    sleep(SECOND * 10).await;
+    cluster.thaw("n0");
+    sleep(SECOND * 10).await;
+    drop(in_use);
+    assert!(map.is_empty() && moved.lock().unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_access_notices_a_loss_before_any_other_task_runs() {
     let (mut cluster, map, _) = map_among(2).await;
     let key = key_of(&map, "n0");
@@ -185,8 +199,10 @@ async fn the_values_end_with_the_node_or_with_the_map() {
         let (cluster, value) = (Cluster::start(1).await, Arc::new(()));
         let map = cluster.node("n0").watch_ownership(|_| true).into_map();
         map.get_or_load("k", || ready(Ok::<_, Infallible>(Arc::clone(&value)))).await.unwrap();
-        let _map = stops.then_some(map);
-        if stops {
+        let map = stops.then_some(map);
+        if let Some(map) = &map {
+            let held = (map.clone(), Arc::clone(&value));
+            map.on_move(move |_, _| drop(held.clone()));
             cluster.node("n0").shutdown().await;
         }
         sleep(SECOND).await;

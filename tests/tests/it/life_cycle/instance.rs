@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 pub(super) enum Example {
     Service,
     Workers,
-    Cache,
+    Rooms,
 }
 
 impl Example {
@@ -22,7 +22,7 @@ impl Example {
         match self {
             Example::Service => "service",
             Example::Workers => "workers",
-            Example::Cache => "cache",
+            Example::Rooms => "rooms",
         }
     }
 
@@ -31,7 +31,7 @@ impl Example {
         match self {
             Example::Service => "crates/node/examples/service.rs",
             Example::Workers => "docs/sharding.md",
-            Example::Cache => "crates/node/examples/cache.rs",
+            Example::Rooms => "crates/node/examples/rooms.rs",
         }
     }
 }
@@ -41,7 +41,7 @@ pub(super) struct Instance {
     pub(super) process: Running,
     kind: Example,
     name: &'static str,
-    http: String,
+    pub(super) http: String,
     log: NamedTempFile,
     /// The pipe of the standard output, unless that goes to the log.
     output: Option<File>,
@@ -59,24 +59,22 @@ impl Instance {
         let http = format!("{ip}:8080");
         let log = NamedTempFile::new().expect("a file");
         let to_log = || log.as_file().try_clone().expect("a handle");
+        command.args([name, &gossip, &http]).stderr(to_log());
         match kind {
-            Example::Service => command.args([name, &gossip, &http]).stdout(to_log()),
-            Example::Workers => command.args([name, &gossip, &http]).stdout(Stdio::piped()),
-            // Each host is a zone.
-            Example::Cache => command.args([name, name, &gossip]).stdout(Stdio::piped()),
+            Example::Service => command.stdout(to_log()),
+            Example::Workers => command.stdout(Stdio::piped()),
+            // After a stall, the order of the tasks then decides what a request sees.
+            Example::Rooms => command.stdout(to_log()).env("TOKIO_WORKER_THREADS", "1"),
         };
-        let mut child = command.stdin(Stdio::piped()).stderr(to_log()).spawn().expect("it starts");
+        let mut child = command.spawn().expect("it starts");
         let output = child.stdout.take().map(|pipe| File::from(OwnedFd::from(pipe)));
         Instance { process: Running(child), kind, name, http, log, output, unread: Vec::new() }
     }
 
     /// Waits for the sign by which the example tells a rolling deploy to go on.
-    pub(super) fn await_ready(&mut self) {
-        eventually(&format!("{} is ready", self.name), || match self.kind {
-            Example::Service | Example::Workers => {
-                TcpStream::connect(&self.http).is_ok() && self.get("/ready").0 == 200
-            }
-            Example::Cache => self.lines().iter().any(|line| line.ends_with("has its keys")),
+    pub(super) fn await_ready(&self) {
+        eventually(&format!("{} is ready", self.name), || {
+            TcpStream::connect(&self.http).is_ok() && self.get("/ready").0 == 200
         });
     }
 
@@ -100,44 +98,16 @@ impl Instance {
             .collect()
     }
 
-    /// Types commands into the cache, and returns its answers.
-    pub(super) fn ask(&mut self, commands: &[String]) -> Vec<String> {
-        for command in commands {
-            self.type_in(format!("{command}\n").as_bytes());
-        }
-        let mut answers = Vec::new();
-        eventually(&format!("{} answers", self.name), || {
-            answers.extend(self.lines());
-            answers.len() >= commands.len()
-        });
-        answers
-    }
-
-    /// Makes the example's own code fail. Returns whether the process should then exit.
-    pub(super) fn fail_own_task(&mut self) -> bool {
-        match self.kind {
-            // No input makes its work fail, so one of its own tests does that in virtual time.
-            Example::Service => false,
+    /// Makes the example's own code fail. No input does that to `service` and `rooms`.
+    pub(super) fn fail_own_task(&mut self) {
+        if self.kind == Example::Workers {
             // The jobs panic when they print, for as long as the pipe has no reader.
-            Example::Workers => {
-                self.output = None;
-                eventually("a job panics", || self.log().contains("panicked"));
-                eventually("it shows", || {
-                    self.get("/metrics").1.contains("{kind=\"jobs_failing\"} 1")
-                });
-                let pipe = File::open(format!("/proc/{}/fd/1", self.process.id()));
-                self.output = Some(pipe.expect("the worker still runs"));
-                false
-            }
-            Example::Cache => {
-                self.type_in(b"no UTF-8: \xff\n");
-                true
-            }
+            self.output = None;
+            eventually("a job panics", || self.log().contains("panicked"));
+            eventually("it shows", || self.get("/metrics").1.contains("{kind=\"jobs_failing\"} 1"));
+            let pipe = File::open(format!("/proc/{}/fd/1", self.process.id()));
+            self.output = Some(pipe.expect("the worker still runs"));
         }
-    }
-
-    fn type_in(&mut self, bytes: &[u8]) {
-        self.process.0.stdin.as_mut().expect("piped").write_all(bytes).expect("it reads");
     }
 
     /// The complete lines of output since the last call.

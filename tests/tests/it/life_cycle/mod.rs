@@ -5,6 +5,7 @@
 //! and stops all workers, whose jobs are in their state files. With `HEADCOUNT_THOROUGH=1`, it takes all steps, which needs a few minutes.
 
 mod instance;
+mod rooms;
 mod site;
 
 use headcount_tests::{example, in_namespace, program};
@@ -25,8 +26,8 @@ fn the_workers_survive_their_life_cycle() {
 }
 
 #[test]
-fn the_cache_survives_its_life_cycle() {
-    life_cycle("the_cache_survives_its_life_cycle", Example::Cache);
+fn the_rooms_survive_their_life_cycle() {
+    life_cycle("the_rooms_survive_their_life_cycle", Example::Rooms);
 }
 
 fn life_cycle(test: &str, kind: Example) {
@@ -56,6 +57,10 @@ fn life_cycle(test: &str, kind: Example) {
         site.deploy();
         site.check("a deploy on replaced hosts");
 
+        if kind == Example::Rooms {
+            site.stall("h5");
+            site.check("a stall");
+        }
         if headcount_tiers::thorough() {
             scale_to_one_and_back(&mut site);
             fail_own_task(&mut site);
@@ -83,11 +88,7 @@ fn scale_to_one_and_back(site: &mut Site) {
 }
 
 fn fail_own_task(site: &mut Site) {
-    if site.instance("h5").fail_own_task() {
-        site.await_exit("h5", 1);
-        site.check("an exit with an error");
-        site.start(&["h5"]);
-    }
+    site.instance("h5").fail_own_task();
     site.check("a failure of the user's task");
 }
 

@@ -13,6 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::instance::{Example, Instance};
+use super::rooms::Counts;
 
 const HOSTS: [(&str, &str); 7] = [
     ("h1", "10.99.0.1"),
@@ -32,7 +33,7 @@ pub(super) const JOBS: usize = 12;
 /// The DNS name lists a new host, and drops an old one, this late.
 const DNS_LAG: Duration = Duration::from_secs(5);
 
-/// The keys that each check writes to the cache, or requests from the service.
+/// The keys that each check requests from the service.
 const KEYS_PER_CHECK: usize = 30;
 
 pub(super) struct Site {
@@ -47,8 +48,7 @@ pub(super) struct Site {
     in_dns: BTreeSet<&'static str>,
     /// Takes the next text of /etc/hosts, and when to write it.
     registry: Sender<(Instant, String)>,
-    /// The keys whose writes the cache has acknowledged.
-    cached: Vec<String>,
+    counts: Counts,
 }
 
 fn ip(host: &str) -> &'static str {
@@ -98,7 +98,7 @@ impl Site {
             ticket,
             dns_name: dns_name.to_owned(),
             in_dns: BTreeSet::new(),
-            cached: Vec::new(),
+            counts: Counts::default(),
         }
     }
 
@@ -150,27 +150,41 @@ impl Site {
         let processes = Vec::from_iter(hosts.iter().map(|host| self.instances[host].process.id()));
         assert!(signal_all("TERM", &processes));
         for host in hosts {
-            self.await_exit(host, 0);
+            assert_eq!(self.instance(host).process.wait(), Some(0), "the exit code on {host}");
+            self.instances.remove(host);
         }
         if self.instances.is_empty() {
-            self.cached.clear();
+            self.counts.allow_reset();
         }
     }
 
-    pub(super) fn await_exit(&mut self, host: &str, code: i32) {
-        assert_eq!(self.instance(host).process.wait(), Some(code), "the exit code on {host}");
-        self.instances.remove(host);
-    }
-
-    /// Restarts one instance after the other.
+    /// Restarts one instance after the other. The rooms get requests meanwhile.
     pub(super) fn deploy(&mut self) {
         for host in self.running() {
+            let other = self.instances.iter().find(|(name, _)| **name != host);
+            let load = other.filter(|_| self.kind == Example::Rooms);
+            let load = load.map(|(_, other)| std::mem::take(&mut self.counts).load(&other.http));
             self.stop(&[host]);
             self.start(&[host]);
+            if let Some(load) = load {
+                self.counts = load.end();
+            }
         }
+    }
+
+    /// Stops the process of a host until its peers have taken its rooms.
+    pub(super) fn stall(&mut self, host: &str) {
+        let process = [self.instances[host].process.id()];
+        let (_, other) = self.instances.iter().find(|(name, _)| **name != host).expect("a peer");
+        self.counts.add(&other.http);
+        assert!(signal_all("STOP", &process));
+        self.counts.await_reset(&other.http);
+        assert!(signal_all("CONT", &process));
+        self.counts.assert_none_returns(&self.instances[host].http);
     }
 
     pub(super) fn kill(&mut self, host: &str) {
+        self.counts.allow_reset();
         self.instance(host).process.kill();
         self.instances.remove(host);
     }
@@ -221,7 +235,7 @@ impl Site {
         match self.kind {
             Example::Service => self.check_requests(step),
             Example::Workers => self.check_jobs(step),
-            Example::Cache => self.check_keys(step),
+            Example::Rooms => self.instances.values().for_each(|it| self.counts.check(&it.http)),
         }
     }
 
@@ -250,26 +264,6 @@ impl Site {
             let jobs = steps();
             jobs.len() == JOBS && BTreeSet::from_iter(jobs).len() == JOBS
         });
-    }
-
-    /// New writes succeed, and every instance reads all writes so far.
-    fn check_keys(&mut self, step: &str) {
-        // A write needs two replicas.
-        if self.instances.len() >= 2 {
-            let numbers = self.cached.len()..self.cached.len() + KEYS_PER_CHECK;
-            let keys = Vec::from_iter(numbers.map(|number| format!("key-{number}")));
-            let writer = self.instances.values_mut().next().expect("it runs");
-            for key in &keys {
-                eventually(&format!("{key} is written after {step}"), || {
-                    writer.ask(&[format!("{key} {key}")]) == ["acknowledged: true"]
-                });
-            }
-            self.cached.extend(keys);
-        }
-        let values = Vec::from_iter(self.cached.iter().map(|key| format!("Some({key:?})")));
-        for (host, instance) in &mut self.instances {
-            assert_eq!(instance.ask(&self.cached), values, "on {host}, after {step}");
-        }
     }
 
     /// Null if the node does not answer.

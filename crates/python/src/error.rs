@@ -60,6 +60,7 @@ pub(crate) fn of_call(error: CallError) -> PyErr {
 pub(crate) fn of_store(error: headcount::store::Error) -> PyErr {
     match error {
         headcount::store::Error::Stopped => of_node(NodeError::Stopped),
+        headcount::store::Error::Leaving => NotRunningError::new_err(error.to_string()),
         _ => limit(error),
     }
 }

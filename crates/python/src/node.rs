@@ -311,6 +311,7 @@ impl Node {
         let stopping = handle()?.spawn(async move {
             let mut writes_delivered = false;
             if let Some(deadline) = deadline.filter(|_| node.condition().running) {
+                node.note_stop_signal();
                 if let Some(elections) = elections {
                     elections.hand_over().await;
                 }

@@ -13,7 +13,7 @@ use crate::options::Options;
 use crate::runtime::{handle, leaving, spawn};
 use crate::source::Source;
 
-/// As the default of `Node.close`.
+/// The node has written nothing, so it needs no long deadline.
 const LEAVE_TIME: Duration = Duration::from_secs(3);
 
 #[pyfunction]

@@ -58,6 +58,11 @@ pub enum Error {
         /// The maximum total size of this member's keys and values, in bytes.
         max: usize,
     },
+    /// The node has begun to leave, so a write to a shared map would reach no other member.
+    #[error(
+        "this node is leaving, and has handed over the shared maps; write through another node"
+    )]
+    Leaving,
     /// The node has stopped, so the write would reach no other member.
     #[error("this node has stopped; start a new one")]
     Stopped,

@@ -48,6 +48,7 @@ crates/node/src
 crates/node/src/store
     first_sync map saving task
     behind compare delivery flush members refresh session topic
+    transfer
     downloads initial link status
 
 crates/node/src/store/saving

@@ -32,6 +32,8 @@ mod failover;
 #[cfg(feature = "system-tests")]
 mod fencing;
 mod flapping;
+#[cfg(all(feature = "system-tests", target_os = "linux"))]
+mod full_stop;
 #[cfg(feature = "system-tests")]
 mod generated;
 #[cfg(feature = "release-tests")]

@@ -5,6 +5,7 @@ mod calls;
 pub(crate) mod catching_up;
 pub(crate) mod changes;
 pub(crate) mod group_calls;
+mod leave;
 mod stopping;
 mod watch;
 
@@ -23,7 +24,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tracing::{Instrument, Span};
 
-pub use self::stopping::Leave;
+pub use self::leave::Leave;
 use crate::base::error::NodeError;
 use crate::base::listing::Listing;
 use crate::base::stats::{Condition, NodeStats, Parameters, Part};
@@ -72,7 +73,7 @@ use crate::store::Store;
 /// - A peer refuses the new calls of an evicted member once it knows of the ban.
 /// - A lease is never cut short. Call `Seat::resign` before you leave, so that the next leader need
 ///   not wait.
-/// - Writes fail after a shutdown.
+/// - Writes fail after a shutdown, and those to shared maps during a leave.
 /// - Dropping the last handle has the effect of a shutdown. A `Seat` holds a handle.
 #[derive(Clone, Debug)]
 pub struct Node {
@@ -112,6 +113,8 @@ pub(crate) struct Inner {
     pub(crate) history: SharedHistory,
     pub(crate) voters: VotersView,
     pub(crate) voter_progress: catching_up::VoterProgress,
+    /// See [`Node::note_stop_signal`].
+    pub(crate) members_at_stop: std::sync::OnceLock<Members>,
     /// Closes once the history, the state and the maps are written, and a dedicated thread has ended.
     pub(crate) written: tokio::sync::watch::Receiver<()>,
 }

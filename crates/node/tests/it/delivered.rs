@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use headcount::internal::MapInternals;
 use headcount::store::{DeliveryError, SharedMap};
 use headcount::testing::Cluster;
 use tokio::task::JoinSet;
@@ -134,4 +135,23 @@ async fn the_wait_ends_as_soon_as_the_only_peer_has_failed() {
     assert_eq!(result, Err(DeliveryError::Alone));
     let apart = ended.max(failed) - ended.min(failed);
     assert!(apart < SECOND / 2, "{apart:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_one_entry_ignores_a_bulk_load_and_a_refused_entry() {
+    let mut cluster = Cluster::new(0);
+    cluster.set_clock("n1", -20_000);
+    for name in ["n0", "n1"] {
+        cluster.add(name, |it| it).await;
+    }
+    cluster.agreement().await;
+    cluster.delay(SECOND / 10, ["n0", "n1"], ["n0", "n1"]);
+    let own = map(&cluster, "n0");
+    (0..500).for_each(|key| own.put(key.to_string(), vec![7; 60_000]).unwrap());
+    own.put_at(SystemTime::now() + SECOND * 3_599, "ahead", "v").unwrap();
+    own.put("k", "v").unwrap();
+    let wait = |key| own.entry_delivered(key, SECOND * 2);
+    let results = tokio::join!(own.delivered(SECOND * 2), wait("ahead"), wait("k"));
+    assert_eq!(results, (Err(DeliveryError::TimedOut), Err(DeliveryError::TimedOut), Ok(())));
+    assert!(map(&cluster, "n1").get("k").is_some());
 }

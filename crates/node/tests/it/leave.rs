@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headcount::keys::Key;
 use headcount::testing::{Cluster, Network};
-use headcount::{Builder, Event, GossipMode, Node, Serving};
+use headcount::{Builder, Call, Event, GossipMode, Node, Serving};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -20,12 +20,12 @@ fn encrypted(builder: Builder) -> Builder {
 /// shared map.
 fn serve_work(node: &Node) {
     let store = node.store().clone();
-    node.serve("work", move |body| {
+    node.try_serve("work", move |Call { body, .. }| {
         let store = store.clone();
         async move {
             sleep(Duration::from_millis(body.len() as u64)).await;
-            store.map("done", None).put("work", "").expect("it fits");
-            body
+            let written = store.map("done", None).put("work", "");
+            written.map(|()| body)
         }
     });
 }
@@ -88,7 +88,7 @@ async fn a_stuck_handler_and_endless_calls_do_not_hold_up_a_leave_without_a_dead
     sleep(SECOND).await;
     let start = Instant::now();
     assert!(node.leave(Duration::MAX).await.complete);
-    assert_eq!(start.elapsed().as_secs(), 20, "one call timeout before the departure, one after");
+    assert_eq!(start.elapsed().as_secs(), 10, "one call timeout");
 }
 
 #[tokio::test(start_paused = true)]
@@ -104,7 +104,7 @@ async fn a_handler_that_leaves_does_not_wait_for_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leave_tells_whether_the_writes_of_a_running_handler_were_delivered() {
+async fn the_write_of_a_running_handler_is_delivered_or_fails() {
     for (handler_ms, is_delivered) in [(500, true), (2_000, false)] {
         let cluster = Cluster::start(2).await;
         let (node, peer) = (cluster.node("n0"), cluster.node("n1"));
@@ -115,9 +115,9 @@ async fn a_leave_tells_whether_the_writes_of_a_running_handler_were_delivered() 
             node.shutdown().await;
             leave
         });
-        assert!(answer.is_ok() && leave.complete, "{answer:?}, {leave:?}");
-        assert_eq!(leave.writes_delivered, is_delivered);
-        assert!(!is_delivered || peer.store().map("done", None).get("work").is_some());
+        assert!(leave.writes_delivered && leave.complete, "{leave:?}");
+        assert_eq!(answer.is_ok(), is_delivered, "{answer:?}");
+        assert_eq!(peer.store().map("done", None).get("work").is_some(), is_delivered);
     }
 }
 

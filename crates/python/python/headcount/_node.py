@@ -60,9 +60,12 @@ class Node(BaseNode):
     async def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
         """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
-        Running handlers may finish within that time. It goes on if it is cancelled. It also stops a node that is still
-        starting, and does nothing to a stopped one. Afterwards, writes to the store raise `NotRunningError`.
-        If all peers are dead, but not yet declared failed, it waits for the whole `timeout`.
+        Only a transfer to a peer that answers uses a long `timeout`. Silent peers get 3 s, or one detection time more
+        for a message. Running handlers may finish, but after a quarter of the time their writes to maps raise
+        `NotRunningError`. Pass less where a supervisor kills sooner: Docker does after 10 s. `writes_delivered` has
+        the result.
+
+        It goes on if it is cancelled. It also stops a node that is still starting, and does nothing to a stopped one.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):

@@ -13,7 +13,8 @@ from itertools import count
 from . import _fork, _native
 from ._wait import result_blocking, take_blocking
 
-LEAVE_TIMEOUT_S = 3.0
+LEAVE_TIMEOUT_S = 33.0
+_LOG_END_TIMEOUT_S = 3.0
 
 logger = logging.getLogger("headcount")
 
@@ -78,7 +79,7 @@ def _leave_at_exit() -> None:
         _forward_log(records, timeout=0)
         records.close()
         # The interpreter aborts if it ends while a daemon thread writes to stderr.
-        thread.join(LEAVE_TIMEOUT_S)
+        thread.join(_LOG_END_TIMEOUT_S)
 
 
 def _before_fork() -> None:

@@ -75,8 +75,8 @@ class Node(BaseNode):
     def close(self, *, leave: bool = True, timeout: float = LEAVE_TIMEOUT_S) -> None:
         """Leave gracefully within `timeout` seconds, and stop. Without `leave`, the other members see a crash.
 
-        Running handlers may finish within that time. It also stops a node that is still starting, and does nothing to a
-        stopped one. If all peers are dead, but not yet declared failed, it waits for the whole `timeout`.
+        It uses the time as `headcount.Node.close` does. It also stops a node that is still starting, and does nothing
+        to a stopped one.
         """
         leave_within = leave_time(leave, timeout)
         for pause in self._pauses_until_started(leave_within):

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use headcount::internal::NodeInternals;
 use headcount::store::Batch;
 use headcount::testing::Cluster;
 use headcount::{Node, Serving};
@@ -157,7 +156,7 @@ async fn a_distant_newcomer_gets_ten_megabytes_in_few_round_trips() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_drains_and_hands_everything_to_one_peer_for_up_to_30_seconds() {
+async fn an_agent_stops_serving_and_hands_everything_to_one_peer_for_up_to_30_seconds() {
     for (count, is_enough) in [(25, true), (200, false)] {
         let lines = logged(Level::WARN, async {
             let network = FaultyNetwork::new();
@@ -165,11 +164,11 @@ async fn an_agent_drains_and_hands_everything_to_one_peer_for_up_to_30_seconds()
             slow_down(&network, 2);
             fill(&nodes[2], count);
             let start = Instant::now();
-            let (leave, serving) = tokio::join!(nodes[2].leave_keeping_maps(secs(3)), async {
+            let (leave, serving) = tokio::join!(nodes[2].leave(secs(33)), async {
                 sleep(secs(3)).await;
                 nodes[0].member(nodes[2].name()).unwrap().serving()
             });
-            assert_eq!((leave.writes_delivered, serving), (is_enough, Serving::Draining));
+            assert_eq!((leave.writes_delivered, serving), (is_enough, Serving::NotServing));
             assert_eq!(nodes[..2].iter().any(|node| entries(node) == count), is_enough);
             assert!(leave.complete && start.elapsed() < secs(33), "{:?}", start.elapsed());
             nodes
@@ -187,7 +186,7 @@ async fn agents_that_stop_together_hand_over_to_the_one_that_stays() {
     fill(&nodes[0], 12);
     within(secs(5), &nodes, || entries(&nodes[1]) == 12).await;
     let stop = async |node: &Node| {
-        let leave = node.leave_keeping_maps(secs(3)).await;
+        let leave = node.leave(secs(33)).await;
         node.shutdown().await;
         leave.writes_delivered
     };

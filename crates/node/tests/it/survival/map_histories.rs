@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use headcount::internal::{BuilderInternals, NodeInternals, StoreInternals};
+use headcount::internal::{BuilderInternals, StoreInternals};
 use headcount::store::SharedMap;
 use headcount::testing::Cluster;
 use rand::rngs::Xoshiro256PlusPlus;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::horizons::{SHARED_BYTES, forget_deletions};
-use super::{LEAVE, SECOND, SETTLE, address, crash};
+use super::{AGENT_LEAVE, SECOND, SETTLE, address, crash};
 use crate::histories::in_virtual_time;
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
@@ -74,7 +74,7 @@ impl World {
     }
 
     async fn leave(&mut self, host: &str) {
-        self.cluster.node(host).leave_keeping_maps(LEAVE).await;
+        self.cluster.node(host).leave(AGENT_LEAVE).await;
         self.cluster.kill(host).await;
     }
 

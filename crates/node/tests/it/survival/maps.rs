@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount::Node;
-use headcount::internal::NodeInternals;
 use headcount::testing::{Cluster, Network};
 use tokio::time::{Instant, sleep};
 use tracing::Level;
 
-use super::{LEAVE, SECOND, SETTLE, address, caught_up};
+use super::{AGENT_LEAVE, LEAVE, SECOND, SETTLE, address, caught_up};
 use crate::log::{logged, warns_of_loss};
 
 fn fill(node: &Node, count: usize, bytes: usize) {
@@ -134,8 +133,8 @@ async fn members_that_leave_together_warn_unless_they_save_their_maps() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_peer_does_not_hold_the_stop_and_causes_no_warning_if_another_copy_exists() {
-    for (others, saves, warns) in [(1, false, true), (1, true, false), (2, false, false)] {
+async fn a_silent_peer_does_not_hold_the_stop_and_causes_no_warning_if_another_peer_has_the_maps() {
+    for (others, saves, warns) in [(1, false, true), (1, true, true), (2, false, false)] {
         let folder = tempfile::tempdir().unwrap();
         let lines = logged(Level::WARN, async {
             let mut cluster = Cluster::start(others).await;
@@ -145,7 +144,7 @@ async fn a_silent_peer_does_not_hold_the_stop_and_causes_no_warning_if_another_c
             cluster.freeze("n0").await;
             fill(&node, 1, 1);
             let start = Instant::now();
-            assert_eq!(node.leave_keeping_maps(LEAVE).await.writes_delivered, others == 2);
+            assert_eq!(node.leave(AGENT_LEAVE).await.writes_delivered, others == 2);
             assert!(start.elapsed() <= LEAVE + SECOND / 10, "{:?}", start.elapsed());
             cluster
         });
@@ -162,6 +161,6 @@ async fn the_last_agent_hands_its_maps_to_a_seed_that_has_just_restarted() {
     cluster.kill("n0").await;
     sleep(SECOND / 10).await;
     let seed = cluster.add("n0", |_| Node::builder("testing").name("n0")).await;
-    assert!(cluster.node("n1").leave_keeping_maps(LEAVE).await.writes_delivered);
+    assert!(cluster.node("n1").leave(AGENT_LEAVE).await.writes_delivered);
     assert_eq!(entries(&seed), 3);
 }

@@ -1,0 +1,123 @@
+//! Gives entries of the shared maps to one peer: for a writer that waits, and before a leave.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use headcount_state::MemberId;
+use headcount_store::{HandOver, Item, Message, Update};
+use tokio::time::{Instant, sleep};
+
+use crate::store::{ASK_INTERVAL, Store};
+use crate::transport::meter::Meter;
+
+/// Pages grow by this factor after each page that takes less than [`QUICK_PAGE_TIME`].
+const PAGE_GROWTH: usize = 4;
+const QUICK_PAGE_TIME: Duration = Duration::from_secs(3);
+
+/// A leaving node repeats failed requests until a live peer has not replied for this long.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// A peer of release 0.2.0 names an expired entry as if it had refused it, and its clock may be this
+/// far ahead.
+const CLOCK_DIFFERENCE_MS: u64 = 2_000;
+
+/// Why entries are transferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A writer waits. The transfer keeps its connection, and ends at the first failure.
+    Write,
+    /// The first step of a leave, which is too brief for small pages.
+    Flush,
+    /// The last step of a leave, on a slow link.
+    LongHandOver,
+}
+
+impl Purpose {
+    /// For more entries, a transfer begins with the sketch. That has the size of about 700 digests, but
+    /// costs a round trip, and a writer's entries are usually new to the peer.
+    fn listed_max(self) -> usize {
+        if self == Purpose::Write { 2_048 } else { 700 }
+    }
+
+    /// A page that is under way at the deadline is lost.
+    fn first_page_bytes(self) -> usize {
+        if self == Purpose::LongHandOver { 64 << 10 } else { usize::MAX }
+    }
+}
+
+/// The result of a transfer in which the peer has replied to every request.
+#[derive(Debug)]
+pub(super) struct Receipt {
+    pub(super) peer: MemberId,
+    /// Only a flush goes on with such a peer.
+    pub(super) is_leaving: bool,
+    /// The ids of the entries that are too far ahead of the peer's clock. The peer has all others.
+    pub(super) refused: BTreeSet<u64>,
+}
+
+impl Store {
+    /// `None` if the peer does not reply, or has died or left first.
+    pub(super) async fn transfer(
+        self,
+        peer: MemberId,
+        mut entries: HandOver,
+        purpose: Purpose,
+    ) -> Option<Receipt> {
+        let mut receipt = Receipt { peer, is_leaving: false, refused: BTreeSet::new() };
+        if entries.unlisted_len() > purpose.listed_max() {
+            let comparison = self.lock().comparison();
+            let reply = self.send(comparison, purpose, &mut receipt).await?;
+            entries.skip_equal(&mut self.lock(), &reply);
+        }
+
+        let (mut page_bytes, mut reply_to_list) = (purpose.first_page_bytes(), None);
+        loop {
+            let request = entries.next_page(&self.lock(), reply_to_list.as_ref(), page_bytes);
+            let Some(mut request) = request else { return Some(receipt) };
+            let (is_page, lasting) = (!request.updates.is_empty(), self.lasting_entries(&request));
+            HandOver::ask_for_refusals(&mut request);
+            let sent = Instant::now();
+            let reply = self.send(request, purpose, &mut receipt).await?;
+
+            let named = reply.held.iter().map(|held| held.item);
+            let named = named.filter(|item| matches!(item, Item::Entry(_))).map(Item::id);
+            receipt.refused.extend(named.filter(|id| lasting.contains(id)));
+            if is_page && sent.elapsed() < QUICK_PAGE_TIME {
+                page_bytes = page_bytes.saturating_mul(PAGE_GROWTH);
+            }
+            reply_to_list = (!is_page).then_some(reply);
+        }
+    }
+
+    /// The ids of the entries in a request that are not about to expire.
+    fn lasting_entries(&self, request: &Message) -> BTreeSet<u64> {
+        let soon_ms = self.inner.shared.unix_ms() + CLOCK_DIFFERENCE_MS;
+        let lasts = |update: &&Update| matches!(update, Update::Entry(entry) if entry.expires_ms().is_none_or(|at| at > soon_ms));
+        request.updates.iter().filter(lasts).map(Update::id).collect()
+    }
+
+    async fn send(
+        &self,
+        request: Message,
+        purpose: Purpose,
+        receipt: &mut Receipt,
+    ) -> Option<Message> {
+        let (shared, link, began) = (&self.inner.shared, &self.inner.link, Instant::now());
+        let name = || {
+            let peer = shared.directory.get(&receipt.peer)?;
+            (peer.is_live() && shared.is_running()).then(|| peer.name().clone())
+        };
+        let reply = match purpose {
+            Purpose::Write => link.ask_often(&name()?, request).await?,
+            _ => loop {
+                match link.ask(&name()?, request.clone(), Meter::default()).await {
+                    Some(reply) => break reply,
+                    None if began.elapsed() >= SILENCE_MAX => return None,
+                    None => sleep(ASK_INTERVAL).await,
+                }
+            },
+        };
+        receipt.is_leaving |= reply.is_leaving;
+        (!receipt.is_leaving || purpose == Purpose::Flush).then_some(reply)
+    }
+}

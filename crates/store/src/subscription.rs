@@ -27,8 +27,8 @@ pub enum Published {
         /// The message payload.
         content: Bytes,
     },
-    /// Some of a publisher's messages were missed, because the subscriber was too slow or this node
-    /// was disconnected. A publisher uses one message sequence for all topics, so the missed
+    /// Some of a publisher's messages were missed, because the subscriber was too slow, this node was
+    /// disconnected, or they may be from before it started. A publisher uses one message sequence for all topics, so the missed
     /// messages may belong to other topics.
     Missed {
         /// The member that published the missed messages.
@@ -43,6 +43,7 @@ pub enum Published {
 #[derive(Clone, Debug)]
 pub struct Subscription {
     topic: String,
+    takes_old_messages: bool,
     /// The number of the last change that was read: see [`Store::last_change`].
     position: u64,
     /// The number of the last process that was read from [`Store::forgotten`].
@@ -62,6 +63,7 @@ impl Subscription {
         let ready = VecDeque::new();
         let mut subscription = Subscription {
             topic,
+            takes_old_messages: false,
             position: 0,
             forgotten: 0,
             next,
@@ -72,6 +74,13 @@ impl Subscription {
             subscription.ready.clear();
         }
         subscription
+    }
+
+    /// Also delivers the [old](Store::expect_old_messages) messages that arrive from now on, instead
+    /// of reporting them as missed.
+    #[must_use]
+    pub fn with_old_messages(self) -> Subscription {
+        Subscription { takes_old_messages: true, ..self }
     }
 
     /// The next message, if there is one. Each member's messages arrive in the order of
@@ -86,10 +95,10 @@ impl Subscription {
     fn read_next_process(&mut self, store: &Store) -> bool {
         if let Some((number, name, content)) = store.forgotten().added_after(self.forgotten) {
             self.forgotten = number;
-            self.read(name, content);
+            self.read(store, name, content);
         } else if let Some((_, member)) = store.changed_after(self.position) {
             self.position = member.changed;
-            self.read(&member.name, &member.content);
+            self.read(store, &member.name, &member.content);
         } else {
             return false;
         }
@@ -101,7 +110,7 @@ impl Subscription {
         true
     }
 
-    fn read(&mut self, member: &Name, content: &Content) {
+    fn read(&mut self, store: &Store, member: &Name, content: &Content) {
         let values = content.index().prefix(PREFIX);
         let mut messages: Vec<_> = values.filter_map(|(_, value)| parse(value)).collect();
         messages.sort_by_key(|(_, number, ..)| *number);
@@ -109,16 +118,26 @@ impl Subscription {
         let processes = self.next.entry(member.clone()).or_default();
         let known = processes.iter().position(|(known, _)| *known == process);
         let mut next = known.map_or(0, |index| processes.remove(index).1);
+        let mut missed: u64 = 0;
+        let notice = |missed: &mut u64| {
+            let count = std::mem::take(missed);
+            (count > 0).then(|| Published::Missed { member: member.clone(), count })
+        };
         for (_, number, topic, content) in messages {
-            let Some(count) = number.checked_sub(next) else { continue };
+            let Some(gap) = number.checked_sub(next) else { continue };
             next = number.saturating_add(1);
-            if count > 0 {
-                self.ready.push_back(Published::Missed { member: member.clone(), count });
+            missed = missed.saturating_add(gap);
+            if topic != self.topic {
+                continue;
             }
-            if topic == self.topic {
+            if !self.takes_old_messages && store.is_old_message(process, number) {
+                missed = missed.saturating_add(1);
+            } else {
+                self.ready.extend(notice(&mut missed));
                 self.ready.push_back(Published::Message { member: member.clone(), content });
             }
         }
+        self.ready.extend(notice(&mut missed));
         processes.insert(0, (process, next));
         processes.truncate(PROCESSES_MAX);
     }

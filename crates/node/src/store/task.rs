@@ -66,6 +66,12 @@ impl StoreTask {
                 biased;
                 event = self.events.next() => match event {
                     Some(event) => {
+                        match &event {
+                            Event::Snapshot(members) | Event::Gap { members, .. } => {
+                                members.others().for_each(|member| self.store.meet_host(member));
+                            }
+                            _ => event.member().into_iter().for_each(|it| self.store.meet_host(it)),
+                        }
                         self.store.change(|store| follow_members(store, &event));
                         if brings_peer_within_reach(&event) {
                             self.store.restart_spreading();
@@ -87,6 +93,7 @@ impl StoreTask {
             }
 
             self.follow_instance();
+            self.store.limit_old_messages();
             if self.store.is_provisional() && self.shared.knows_other_host() {
                 self.store.catch_up();
             }

@@ -57,8 +57,10 @@ impl Store {
     }
 
     /// Subscribes to new messages on a topic. Each publisher's messages arrive once and in order.
-    /// If this node has just started, wait for [`Store::complete`] before you subscribe. Otherwise,
-    /// the stream may include old messages.
+    ///
+    /// **No message from before this node started arrives.** What its first catch-up with a running
+    /// cluster brings is [`Published::Missed`], even if it was published during that catch-up. A new
+    /// cluster delivers everything.
     ///
     /// Once a message has reached this node, you can read it even if the publisher fails, leaves or
     /// restarts. It stays readable for as long as the node keeps the keys of that process, which is
@@ -69,6 +71,12 @@ impl Store {
     /// publishers, the messages of a forgotten process that returns can arrive twice.
     pub fn subscribe(&self, topic: &str) -> Changes<Published> {
         let mut subscription = Subscription::new(&self.lock(), topic);
+        self.follow(move |store| subscription.next(store))
+    }
+
+    /// For the agent, which finds out by itself which messages are old.
+    pub(crate) fn subscribe_with_old_messages(&self, topic: &str) -> Changes<Published> {
+        let mut subscription = Subscription::new(&self.lock(), topic).with_old_messages();
         self.follow(move |store| subscription.next(store))
     }
 }

@@ -192,7 +192,11 @@ class _BaseStore(Generic[_Map]):
         self._native.publish(topic, to_bytes(content))
 
     def subscribe(self, topic: str) -> Stream[Message | Missed]:
-        """Read a topic from now on: each member's messages once, in order. Before `complete`, older ones may come."""
+        """Read a topic from now on: each member's messages once, in order.
+
+        What this node's first catch-up with a running cluster brings is `Missed`, so no message from before its start
+        arrives. A slow or cut-off reader gets `Missed` too.
+        """
         return Stream(self._native.subscribe(topic), _message_of)
 
 

@@ -19,12 +19,20 @@ pub(super) struct State {
     subscription: Changes<Published>,
     /// The number of the next message of each process.
     next: BTreeMap<usize, usize>,
+    /// The missed messages of each member that no later message has shown. A first catch-up causes
+    /// such a notice, which names no process.
+    missed: BTreeMap<String, usize>,
 }
 
 impl State {
     pub(super) fn new(node: &Node) -> State {
         let subscription = node.store().subscribe("topic");
-        State { published: Vec::new(), subscription, next: BTreeMap::new() }
+        State {
+            published: Vec::new(),
+            subscription,
+            next: BTreeMap::new(),
+            missed: BTreeMap::new(),
+        }
     }
 
     fn recent(&self) -> usize {
@@ -57,24 +65,31 @@ pub(super) fn publish(process: &Process, bytes: usize) {
 
 pub(super) fn read(reader: &Process) {
     let state = &mut reader.state().messages;
-    let mut missed = 0;
     while let Some(published) = at_once(state.subscription.next()).flatten() {
         match published {
-            Published::Missed { count, .. } => missed += count as usize,
-            Published::Message { content, .. } => {
+            Published::Missed { member, count } => {
+                *state.missed.entry(member.to_string()).or_default() += count as usize;
+            }
+            Published::Message { member, content } => {
                 let [publisher, number] = numbers(&content);
-                let expected = state.next.insert(publisher, number + 1).unwrap_or(0) + missed;
-                assert_eq!(number, expected, "a message of process {publisher} at {reader}");
-                missed = 0;
+                let next = state.next.insert(publisher, number + 1).unwrap_or(0);
+                let missed = state.missed.entry(member.to_string()).or_default();
+                let rest = number.checked_sub(next).and_then(|gap| missed.checked_sub(gap));
+                *missed =
+                    rest.unwrap_or_else(|| panic!("{number} of process {publisher} at {reader}"));
+                // Only a process from before the reader leaves a rest.
+                assert!(*missed == 0 || reader.number > 0, "{missed} too many at {reader}");
             }
         }
     }
-    assert_eq!(missed, 0, "a message follows each gap");
 }
 
 pub(super) fn has_last(reader: &Process, publisher: &Process) -> bool {
     let published = publisher.state().messages.published.len();
-    reader.state().messages.next.get(&publisher.number).copied().unwrap_or(0) == published
+    let state = &reader.state().messages;
+    let missed = state.missed.get(publisher.node.name()).copied().unwrap_or(0);
+    let next = state.next.get(&publisher.number).copied().unwrap_or(0);
+    (next..=next + missed).contains(&published)
 }
 
 pub(super) fn differ(reader: &Process, publisher: &Process) -> Option<&'static str> {

@@ -61,7 +61,7 @@ impl Subscription {
         let departures = Departures::new(node, members.borrow().clone());
         let mut subscription = Subscription {
             node: node.clone(),
-            messages: node.store().subscribe(topic),
+            messages: node.store().subscribe_with_old_messages(topic),
             members,
             departures,
             report_at: Instant::now(),

@@ -365,3 +365,14 @@ async def test_the_map_of_a_stopped_node_is_refused(node):
     with pytest.raises(headcount.NotRunningError):
         async with node.run_jobs(outdated, work, tags={}):
             pass
+
+
+async def test_jobs_take_requests_only_while_the_node_serves(start):
+    async def work(job):
+        await job.stopping()
+
+    node = await start("a")
+    async with node.run_jobs(["mail"], work, tags={}) as jobs:
+        await until(lambda: jobs.takes_requests)
+        await node.set_serving("draining")
+        assert not jobs.takes_requests

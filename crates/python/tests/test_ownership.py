@@ -1,9 +1,13 @@
 """Key ownership that all nodes agree on."""
 
+import signal
+import time
+
 import pytest
 
 import headcount
 from headcount.testing import BlockingCluster, Cluster
+from support import until_blocking
 
 KEYS = [f"user:{number}" for number in range(200)]
 
@@ -105,3 +109,21 @@ async def test_only_the_stream_that_goes_on_alone_takes_every_key():
 def test_a_thread_follows_the_ownership():
     with BlockingCluster(1) as cluster:
         assert summary(next(cluster["n0"].watch_ownership(tags={}))) == (len(KEYS), None)
+
+
+def test_a_stalled_owner_is_told_of_its_loss(observer, script):
+    subject = script("""
+        async def main():
+            async with headcount.Node(**OPTIONS, tags={"role": "w"}) as node:
+                await node.wait_for(2)
+                async for ownership in node.watch_ownership(role="w"):
+                    print(ownership.owns("room"), flush=True)
+        asyncio.run(main())
+    """)
+    subject.expect("True")
+    time.sleep(1)
+    subject.send_signal(signal.SIGSTOP)
+    until_blocking(lambda: not observer.members["subject"].is_live)
+    subject.send_signal(signal.SIGCONT)
+    subject.expect("False")
+    subject.expect("True")

@@ -124,3 +124,31 @@ def test_a_sole_node_delivers_to_its_file_and_restores_it(tmp_path, saves):
         second.store.complete(timeout=30)
         assert second.catching_up() is None
         assert second.store.map("flags").get("dark") == (b"on" if saves else None)
+
+
+async def test_a_write_just_before_the_close_arrives(observer):
+    for number in range(5):
+        async with headcount.Node(cluster="test", seeds=[observer.address]) as node:
+            node.store.map("jobs")[str(number)] = "daily"
+        assert node.writes_delivered
+    assert len(observer.store.map("jobs")) == 5
+
+
+@pytest.mark.parametrize("node_type", [headcount.Node, headcount.blocking.Node])
+def test_close_has_the_deadline_of_an_agent(node_type):
+    assert node_type.close.__kwdefaults__["timeout"] == 33
+
+
+async def test_a_new_node_is_ready_with_the_data_and_gets_no_old_message(observer):
+    observer.store.map("flags")["dark"] = "on"
+    observer.store.publish("orders", "old")
+    await asyncio.sleep(6)  # Until then, the cluster counts as new.
+    async with headcount.Node(cluster="test", seeds=[observer.address]) as node:
+        messages = node.store.subscribe("orders")
+        await node.ready_with_data()
+        assert node.store.map("flags")["dark"] == b"on"
+        observer.store.publish("orders", "new")
+        assert [await anext(messages), await anext(messages)] == [Missed("observer", 1), Message("observer", b"new")]
+    with headcount.blocking.Node(cluster="test", seeds=[observer.address]) as blocking:
+        blocking.ready_with_data(timeout=60)
+        assert blocking.store.map("flags")["dark"] == b"on"

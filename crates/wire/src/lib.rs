@@ -45,6 +45,7 @@ mod error;
 mod facts;
 mod header;
 mod heartbeat;
+mod operation;
 mod parameters;
 mod pool;
 mod request;
@@ -72,6 +73,7 @@ pub use error::DecodeError;
 pub use facts::{BanFact, Facts, FactsMessage};
 pub use header::MAGIC;
 pub use heartbeat::{Heartbeat, Vitals};
+pub use operation::{Operation, OperationEntry};
 pub use parameters::Parameters;
 pub use pool::AttributesPool;
 pub use request::{

@@ -137,7 +137,7 @@ pub fn decode_request_head(head: [u8; REQUEST_HEAD_BYTES]) -> (ClusterId, usize)
 fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
     match kind {
         Kind::View(_) => Ok(Request::View),
-        Kind::Will(_) => Err(DecodeError::invalid("request.kind")),
+        Kind::Will(_) | Kind::Operation(_) => Err(DecodeError::invalid("request.kind")),
         Kind::Store(message) if !message.deltas.is_empty() => {
             Err(DecodeError::invalid("request.store"))
         }

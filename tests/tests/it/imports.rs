@@ -78,7 +78,7 @@ crates/node/src/rpc
 
 crates/node/src/net/streams
     incoming outgoing
-    faults inspections unauthenticated
+    faults inspections operations unauthenticated
 
 crates/store/src
     subscription

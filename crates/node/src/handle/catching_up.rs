@@ -10,21 +10,25 @@ use crate::published::command::Command;
 
 type Check = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// Says what this node's voter still waits for. The voter belongs to a crate that depends on this
+/// Says what this node's voter or agent still waits for. They belong to crates that depend on this
 /// one.
 #[derive(Default)]
-pub(crate) struct VoterProgress(Mutex<Option<Check>>);
+pub(crate) struct Progress(Mutex<Option<Check>>);
 
-impl VoterProgress {
+impl Progress {
+    fn set(&self, check: Check) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(check);
+    }
+
     fn waits_for(&self) -> Option<String> {
         let check = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
         check()
     }
 }
 
-impl fmt::Debug for VoterProgress {
+impl fmt::Debug for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("VoterProgress")
+        f.write_str("Progress")
     }
 }
 
@@ -117,7 +121,18 @@ impl Node {
         &self,
         check: impl Fn() -> Option<String> + Send + Sync + 'static,
     ) {
-        *self.inner.voter_progress.0.lock().unwrap_or_else(PoisonError::into_inner) =
-            Some(Arc::new(check));
+        self.inner.voter_progress.set(Arc::new(check));
+    }
+
+    /// Makes `wait --caught-up --node` wait until `check` returns `None`.
+    pub(crate) fn set_agent_progress(
+        &self,
+        check: impl Fn() -> Option<String> + Send + Sync + 'static,
+    ) {
+        self.inner.agent_progress.set(Arc::new(check));
+    }
+
+    pub(crate) fn agent_waits_for(&self) -> Option<String> {
+        self.inner.agent_progress.waits_for()
     }
 }

@@ -112,7 +112,8 @@ pub(crate) struct Inner {
     pub(crate) driver: AbortHandle,
     pub(crate) history: SharedHistory,
     pub(crate) voters: VotersView,
-    pub(crate) voter_progress: catching_up::VoterProgress,
+    pub(crate) voter_progress: catching_up::Progress,
+    pub(crate) agent_progress: catching_up::Progress,
     /// See [`Node::note_stop_signal`].
     pub(crate) members_at_stop: std::sync::OnceLock<Members>,
     /// Closes once the history, the state and the maps are written, and a dedicated thread has ended.

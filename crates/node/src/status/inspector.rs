@@ -24,12 +24,13 @@ use crate::handle::builder::Builder;
 use crate::handle::changes::Changed;
 use crate::published::remote_view::RemoteView;
 use crate::rpc::request::{Reply, read_reply};
+pub use crate::status::operator::Pages;
 pub use crate::status::view::details::BanView;
 use crate::status::view::details::Details;
 pub use crate::status::view::history::{FailureView, HistoryDocument};
 use crate::status::view::orders::OrderResult;
 pub use crate::status::view::orders::{Done, Order};
-use crate::status::view::{HealthView, QuorumView, RemoteDocument, View, versions};
+use crate::status::view::{HealthView, KeysView, QuorumView, RemoteDocument, View, versions};
 use crate::transport::connection::{
     Connection, ConnectionError, KeyMismatch, StreamKeys, key_names,
 };
@@ -41,13 +42,15 @@ use crate::transport::udp::without_delay;
 const NOW: Time = Time::from_micros(1 << 60);
 
 /// The pause after a node had no room for another inspector.
-const BUSY_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The name and the keys of a cluster, with which its nodes can be inspected.
 #[derive(Clone, Debug)]
 pub struct Inspector {
-    cluster: String,
+    pub(super) cluster: String,
     keys: StreamKeys,
+    /// The same without `plain`. `None` if no other key was given.
+    encrypting: Option<StreamKeys>,
     /// See [`Inspector::with_history`].
     history: Option<String>,
     /// See [`Inspector::order`].
@@ -75,6 +78,11 @@ pub struct Inspection {
 }
 
 impl Inspection {
+    /// Which live members have which encryption keys.
+    pub fn keys(&self) -> KeysView {
+        KeysView::of_live(self.records.iter().filter(|member| member.is_live()).collect())
+    }
+
     /// The view as an agent shows that of another member.
     pub fn into_document(self) -> RemoteDocument {
         let View { node, joined, view_id, members, contacts, .. } = self.view;
@@ -118,6 +126,12 @@ pub enum InspectError {
     /// The node accepts none of the inspector's keys.
     #[error("{0}")]
     Keys(String),
+    /// The command needs a key, and the inspector has none. Nothing was sent.
+    #[error("this command needs the cluster's key, and no key was given")]
+    NoKey,
+    /// The node has closed the connection before the end of its answer.
+    #[error("its answer broke off")]
+    BrokeOff,
     /// The reply lacks details, because the node's release is too old. Has that release, if the
     /// reply tells it.
     #[error("it runs {}; upgrade it", .0.as_ref().map_or("an old release".to_owned(), |it| format!("release {it}")))]
@@ -153,11 +167,21 @@ impl Inspector {
             let ticket = settings.keys.ticket(&cluster)?;
             let (keys, key_warning) = settings.keys.list_with_warning(ticket).await?;
             let keys = keys.unwrap_or_else(KeyList::plain);
-            let keyring = Keyring::new(ClusterId::of(&cluster), &keys);
-            // The id matters only for datagrams, and an inspector sends none.
-            let keys = StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")));
-            Ok(Inspector { cluster, keys, history: None, order: None, key_warning })
+            let stream_keys = |keys: &KeyList| {
+                let keyring = Keyring::new(ClusterId::of(&cluster), keys);
+                // The id matters only for datagrams, and an inspector sends none.
+                StreamKeys::of(&Sealer::new(keyring, MemberId::of("inspector")))
+            };
+            let encrypting = KeyList { plain: false, ..keys.clone() };
+            let encrypting = (!keys.keys.is_empty()).then(|| stream_keys(&encrypting));
+            let keys = stream_keys(&keys);
+            Ok(Inspector { cluster, keys, encrypting, history: None, order: None, key_warning })
         })
+    }
+
+    /// An inspector that opens only encrypted connections.
+    pub(super) fn encrypting(&self) -> Result<Inspector, InspectError> {
+        Ok(Inspector { keys: self.encrypting.clone().ok_or(InspectError::NoKey)?, ..self.clone() })
     }
 
     /// The warning about an item that a comment in the list of keys hides.
@@ -314,10 +338,18 @@ impl Inspector {
         header.is_inspection = true;
         header.history.clone_from(&self.history);
         header.order.clone_from(&self.order);
-        let request = Request::View.encode(cluster, &header);
+        Ok(self.send(addresses, &Request::View.encode(cluster, &header)).await?.0)
+    }
+
+    /// Sends an encoded request. Returns the first reply, and the connection.
+    pub(super) async fn send(
+        &self,
+        addresses: &[SocketAddr],
+        request: &[u8],
+    ) -> Result<(Vec<u8>, Connection<TcpStream>), InspectError> {
         let exchange = async {
             let mut connection = self.open(addresses).await?;
-            connection.write_all(&request).await?;
+            connection.write_all(request).await?;
             let first = connection.first_bytes().await?;
             if let Some(Preamble::Refusal(count)) = Preamble::decode(first) {
                 return Err(connection.refused(count).await);
@@ -326,7 +358,7 @@ impl Inspector {
                 return Ok(Err(InspectError::Http));
             }
             Ok(match read_reply(&mut connection).await?.0 {
-                Reply::Body(reply) => Ok(reply),
+                Reply::Body(reply) => Ok((reply, connection)),
                 Reply::Refused(Refusal::Overloaded) => Err(InspectError::Busy),
                 _ => Err(InspectError::Invalid("it is no view".to_owned())),
             })
@@ -405,12 +437,12 @@ async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     TcpStream::connect(addresses).await.map(without_delay)
 }
 
-fn invalid(error: impl ToString) -> InspectError {
+pub(super) fn invalid(error: impl ToString) -> InspectError {
     InspectError::Invalid(error.to_string())
 }
 
 /// The texts of a document go to a terminal, and anybody can answer at an unencrypted address.
-fn replace_controls(value: &mut Value) {
+pub(super) fn replace_controls(value: &mut Value) {
     match value {
         Value::String(text) if text.contains(is_control) => *text = text.replace(is_control, "?"),
         Value::Array(items) => items.iter_mut().for_each(replace_controls),

@@ -4,4 +4,6 @@
 pub mod inspector;
 #[cfg(feature = "metrics")]
 pub mod metrics;
+pub mod operation;
+mod operator;
 pub mod view;

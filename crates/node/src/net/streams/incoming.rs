@@ -11,15 +11,16 @@ use std::time::Duration;
 
 use headcount_state::Name;
 use headcount_wire::{
-    CALL_FAILURE_BIT, ClusterId, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal, Request,
-    RequestHeader, STAYS_OPEN_BIT, Will, decode_request_head, encode_call_failure, encode_refusal,
-    encode_store_message,
+    CALL_FAILURE_BIT, ClusterId, MAX_REQUEST_BYTES, Operation, REQUEST_HEAD_BYTES, Refusal,
+    Request, RequestHeader, STAYS_OPEN_BIT, Will, decode_request_head, encode_call_failure,
+    encode_refusal, encode_store_message,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use crate::net::streams::inspections::Inspections;
+use crate::net::streams::operations::Operations;
 use crate::published::Shared;
 use crate::published::remote_view;
 use crate::published::voters::VotersView;
@@ -72,6 +73,7 @@ pub(crate) struct Room {
     answering: PerClass<Slots>,
     idle: PerClass<Semaphore>,
     closing: Semaphore,
+    operations: Operations,
 }
 
 impl Default for Room {
@@ -82,6 +84,7 @@ impl Default for Room {
             answering: PerClass::new(|class| Slots::new(class.slots())),
             idle: PerClass::new(|class| Semaphore::new(class.idle_max())),
             closing: Semaphore::new(CLOSING_MAX),
+            operations: Operations::default(),
         }
     }
 }
@@ -91,6 +94,8 @@ enum Next<'a> {
     Idle(SemaphorePermit<'a>),
     Close,
     Will(Will),
+    /// The request is an operator's, which has time limits of its own.
+    Operation(Operation),
 }
 
 impl Answers {
@@ -115,6 +120,13 @@ impl Answers {
                 Next::Idle(permit) => permit,
                 Next::Close => break,
                 Next::Will(will) => return Some((will, connection)),
+                Next::Operation(operation) => {
+                    let (operations, node) = (&self.room.operations, self.inspections.node()?);
+                    // Boxed, so that the tasks of other connections stay small.
+                    Box::pin(operations.answer(&mut connection, operation, node, &self.calls))
+                        .await?;
+                    break;
+                }
             };
             if !matches!(timeout_at(end, connection.first_bytes()).await, Ok(Ok(_))) {
                 break;
@@ -160,7 +172,9 @@ impl Answers {
         let Ok(large) = large.transpose() else { return self.refuse_unread(connection).await };
         let bytes = read(connection, length, MAX_REQUEST_BYTES).await?;
         let Ok((header, request)) = Request::decode(&bytes) else {
-            return Ok(Will::decode_request(&bytes).map_or(Next::Close, Next::Will));
+            let operation = || Operation::decode_request(&bytes).map(Next::Operation);
+            let will = Will::decode_request(&bytes).map(Next::Will);
+            return Ok(will.or_else(operation).unwrap_or(Next::Close));
         };
         drop((bytes, large));
 

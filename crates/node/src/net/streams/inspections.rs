@@ -48,6 +48,10 @@ impl Inspections {
         self.node.get_or_init(|| node);
     }
 
+    pub(super) fn node(&self) -> Option<&WeakNode> {
+        self.node.get()
+    }
+
     /// Room for one more inspector, if there is any.
     pub(crate) fn admit(&self) -> Option<SemaphorePermit<'_>> {
         self.room.try_acquire().ok()

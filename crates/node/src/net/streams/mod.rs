@@ -7,6 +7,7 @@
 pub(crate) mod faults;
 pub(crate) mod incoming;
 pub(crate) mod inspections;
+mod operations;
 mod outgoing;
 mod unauthenticated;
 

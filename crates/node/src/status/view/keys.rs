@@ -1,5 +1,5 @@
 use headcount_state::{KeyId, KeyIds};
-use headcount_swim::Members;
+use headcount_swim::{Member, Members};
 use serde::{Deserialize, Serialize};
 
 /// At most this many names are listed per key.
@@ -38,7 +38,10 @@ pub struct KeyView {
 impl KeysView {
     /// Summarizes the encryption keys of the given members.
     pub fn of(members: &Members) -> KeysView {
-        let live: Vec<_> = members.live().collect();
+        KeysView::of_live(members.live().collect())
+    }
+
+    pub(crate) fn of_live(live: Vec<&Member>) -> KeysView {
         let mut ids: Vec<KeyId> =
             live.iter().flat_map(|member| member.keys().as_slice().to_vec()).collect();
         ids.sort_unstable();

@@ -1,0 +1,96 @@
+//! Sends the command of an operator to any node, without joining its cluster.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use headcount_wire::{ClusterId, Operation};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::inspector::{BUSY_PAUSE, InspectError, Inspector, invalid, replace_controls};
+use super::operation::{Command, Entry, Outcome};
+use crate::base::release::PREVIOUS;
+use crate::base::task::BoxedCall;
+use crate::rpc::request::{Reply, read_reply};
+use crate::transport::connection::Connection;
+
+/// A list has broken off after this time without progress.
+const STALL_TIME: Duration = Duration::from_secs(10);
+
+/// The entries that follow an [`Outcome::List`].
+#[derive(Debug)]
+pub struct Pages(Connection<TcpStream>);
+
+impl Pages {
+    /// The next entries, or none at the end.
+    ///
+    /// # Errors
+    /// The connection has closed or stalled first.
+    pub async fn next(&mut self) -> Result<Vec<Entry>, InspectError> {
+        let meter = self.0.meter().clone();
+        meter.set_patience(STALL_TIME);
+        match meter.timeout(STALL_TIME, read_reply(&mut self.0)).await {
+            Some(Ok((Reply::Body(page), _))) => {
+                Ok(Operation::decode_reply(&page).map_err(invalid)?.entries)
+            }
+            Some(_) => Err(InspectError::BrokeOff),
+            None => Err(InspectError::Silent(STALL_TIME)),
+        }
+    }
+}
+
+impl Inspector {
+    /// Has the node at the first of these addresses carry out a command. Sends nothing unencrypted
+    /// that [needs a key](Command::needs_key).
+    ///
+    /// # Errors
+    /// See [`InspectError`]. After `Silent`, `Closed` and `Io`, a change may have been made.
+    pub fn operate<'a>(
+        &'a self,
+        addresses: &'a [SocketAddr],
+        command: &'a Command,
+        entries: Vec<Entry>,
+        deadline: Duration,
+    ) -> BoxedCall<'a, Result<(Outcome, Pages), InspectError>> {
+        Box::pin(async move {
+            let sender = if command.needs_key() { self.encrypting()? } else { self.clone() };
+            let document = serde_json::to_string(command).map_err(invalid)?;
+            let request =
+                Operation { document, entries }.encode_request(ClusterId::of(&self.cluster));
+
+            let mut too_late = InspectError::Silent(deadline);
+            let sending = async {
+                loop {
+                    match sender.send(addresses, &request).await {
+                        Err(InspectError::Busy) => too_late = InspectError::Busy,
+                        reply => return reply,
+                    }
+                    sleep(BUSY_PAUSE).await;
+                }
+            };
+            let sent = timeout(deadline, sending).await;
+            let (reply, connection) = match sent.map_err(|_| too_late)? {
+                Err(InspectError::Closed(_)) => {
+                    return Err(self.why_closed(addresses, deadline).await);
+                }
+                sent => sent?,
+            };
+
+            let document = Operation::decode_reply(&reply).map_err(invalid)?.document;
+            let mut outcome = serde_json::from_str(&document).map_err(invalid)?;
+            replace_controls(&mut outcome);
+            Ok((serde_json::from_value(outcome).map_err(invalid)?, Pages(connection)))
+        })
+    }
+
+    /// The previous release closes the connection after a request that it does not know.
+    async fn why_closed(&self, addresses: &[SocketAddr], deadline: Duration) -> InspectError {
+        match self.inspect_at(addresses, deadline).await {
+            Ok(found) if found.view.release.as_deref() == Some(PREVIOUS) => {
+                InspectError::OldRelease(found.view.release)
+            }
+            Ok(_) => InspectError::BrokeOff,
+            Err(error) => error,
+        }
+    }
+}

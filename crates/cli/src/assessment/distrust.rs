@@ -2,7 +2,7 @@
 
 use headcount::Status;
 use headcount::internal::text::escape_controls;
-use headcount::view::{MemberView, View};
+use headcount::view::{KeysView, MemberView, View};
 
 use super::status::parse_status;
 
@@ -57,6 +57,12 @@ impl Distrust {
 /// Whether a node's view of its cluster can be trusted.
 pub(crate) fn is_sure(view: &View) -> bool {
     Distrust::of(view).is_none()
+}
+
+/// No key is removable in a view that cannot be trusted, because unknown members may need any key.
+pub(crate) fn sure_keys(mut keys: KeysView, view: &View) -> KeysView {
+    keys.keys.iter_mut().for_each(|key| key.removable &= is_sure(view));
+    keys
 }
 
 /// Whether a member is alive in a view whose node cannot reach it. An isolated node reaches no

@@ -27,7 +27,7 @@ pub(crate) use alone::{
 };
 pub(crate) use convergence::{Convergence, Evidence};
 pub(crate) use counts::{Counts, having, unreachable_in};
-pub(crate) use distrust::{Distrust, is_sure, is_unreachable};
+pub(crate) use distrust::{Distrust, is_sure, is_unreachable, sure_keys};
 pub(crate) use history::Transition;
 pub(crate) use link::LinkFault;
 pub(crate) use name_order::{natural, sorted};

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use headcount::internal::inspector::{
-    Done, HistoryDocument, InspectError, Inspection, Inspector, Order,
+    Done, HistoryDocument, InspectError, Inspection, Inspector, Order, Pages,
 };
+use headcount::internal::operation::{Command, Entry, Outcome};
 use headcount::internal::text::{clean, shell_word};
 use headcount::keys::Ticket;
 use headcount::view::{MemberView, RemoteDocument, View};
@@ -180,6 +181,32 @@ impl NodeClient {
         Ok(changed.result)
     }
 
+    /// Has the node carry out a command.
+    ///
+    /// # Errors
+    /// The node does not answer, refuses, or is too old, or a key is missing.
+    pub(super) async fn operate(
+        &self,
+        command: &Command,
+        entries: Vec<Entry>,
+        deadline: Duration,
+    ) -> Result<(Outcome, Pages), Failure> {
+        let resolved = resolve("node", &self.address).await?;
+        match self.inspector().operate(&resolved, command, entries, deadline).await {
+            Ok((Outcome::Invalid(text), _)) => Err(Failure::Input(text)),
+            Ok((Outcome::Unavailable(text), _)) => Err(Failure::NoAnswer(text)),
+            answer => answer.map_err(|error| self.failure(&error)),
+        }
+    }
+
+    pub(super) fn failure(&self, error: &InspectError) -> Failure {
+        failure(&self.address, error)
+    }
+
+    pub(super) fn unexpected(&self) -> Failure {
+        self.failure(&InspectError::Invalid("it does not fit the command".to_owned()))
+    }
+
     /// The node's history of one member, or of all members. Call it after a request for the view,
     /// which finds the cluster's name. Says on the standard error if members are omitted.
     ///
@@ -310,6 +337,11 @@ fn failure(address: &str, error: &InspectError) -> Failure {
                           --cluster, or their variables";
             return Failure::Input(format!("node {address}: {error}; {remedy}"));
         }
+        InspectError::NoKey => {
+            let remedy = "pass --ticket-file, or --key-file and --cluster; a cluster without a key \
+                          takes it only through an agent";
+            return Failure::Input(format!("node {address}: {error}; {remedy}"));
+        }
         InspectError::Http => {
             return Failure::Input(format!("node {address}: {error}; for an agent, use --agent"));
         }
@@ -318,7 +350,7 @@ fn failure(address: &str, error: &InspectError) -> Failure {
         }
         InspectError::Closed(_) => "pass --cluster the name of its cluster, or check the address",
         InspectError::OtherCluster { .. } => "pass --cluster that name, or check the address",
-        InspectError::Busy => "try again, or ask another node",
+        InspectError::Busy | InspectError::BrokeOff => "try again, or ask another node",
         InspectError::Silent(_) => "check that its process runs, and that TCP reaches this port",
         _ => "pass --node the gossip address of a running node",
     };

@@ -1,15 +1,17 @@
-//! Evicts, unbans and forgets members, through an agent or any node.
+//! Evicts, unbans and forgets members, and sets parameters, through an agent or any node.
 
 use std::time::Duration;
 
+use headcount::config::Detector;
 use headcount::internal::ForgetOutcome;
 use headcount::internal::inspector::{Done, Order};
+use headcount::internal::operation::{Command, Outcome};
 use headcount::view::View;
 use hyper::Method;
 
-use crate::api::change::{Evict, Forget, ForgetPreview, Unban};
-use crate::client::escape;
+use crate::api::change::{Evict, Forget, ForgetPreview, NewParameters, ParametersView, Unban};
 use crate::client::source::Source;
+use crate::client::{CHANGE_DEADLINE, escape};
 use crate::failure::Failure;
 
 impl Source {
@@ -44,6 +46,35 @@ impl Source {
             }
             Source::Node(node) => {
                 node.order(&Order::Evict { name, duration, reason }).await.map(drop)
+            }
+        }
+    }
+
+    /// Returns the detector and the detection time in seconds that hold then.
+    pub(crate) async fn set_parameters(
+        &self,
+        detector: Option<Detector>,
+        detection_time: Option<Duration>,
+    ) -> Result<(String, f64), Failure> {
+        let detector = detector.map(|detector| detector.as_str().to_owned());
+        match self {
+            Source::Agent(agent) => {
+                let detection_time =
+                    detection_time.map(|it| humantime::format_duration(it).to_string());
+                let new = NewParameters { detector, detection_time };
+                let set: ParametersView = agent.change(Method::PUT, "/v1/parameters", &new).await?;
+                Ok((set.detector, set.detection_time_s))
+            }
+            Source::Node(node) => {
+                let command = Command::Set { detector, detection_time };
+                let (outcome, _) = node.operate(&command, Vec::new(), CHANGE_DEADLINE).await?;
+                let Outcome::Set { detector, detection_time, warning } = outcome else {
+                    return Err(node.unexpected());
+                };
+                if let Some(warning) = warning {
+                    crate::output::note(&format!("warning: {warning}"));
+                }
+                Ok((detector, detection_time.as_secs_f64()))
             }
         }
     }

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use futures_util::future::BoxFuture;
 use headcount::internal::Reader;
 use headcount::internal::inspector::BanView;
-use headcount::view::{HealthView, MemberView, RemoteDocument, View};
+use headcount::internal::operation::{Command, Outcome};
+use headcount::view::{HealthView, KeysView, MemberView, QuorumView, RemoteDocument, View};
 use hyper::Method;
 use hyper::body::Bytes;
 
 use crate::api::error::Code;
-use crate::api::restarts::ReleaseView;
+use crate::api::restarts::{CaughtUp, ReleaseView};
+use crate::assessment::sure_keys;
 use crate::client::node::{NodeArgs, NodeClient};
 use crate::client::survey::Asker;
 use crate::client::{Agent, DEADLINE, member_path};
@@ -82,6 +84,37 @@ impl Source {
         match self {
             Source::Agent(agent) => agent.get("/v1/bans").await,
             Source::Node(node) => Ok(node.inspect().await?.bans),
+        }
+    }
+
+    pub(crate) async fn quorum(&self) -> Result<QuorumView, Failure> {
+        match self {
+            Source::Agent(agent) => agent.get("/v1/quorum").await,
+            Source::Node(node) => Ok(node.inspect().await?.quorum),
+        }
+    }
+
+    pub(crate) async fn keys(&self) -> Result<KeysView, Failure> {
+        match self {
+            Source::Agent(agent) => agent.get("/v1/keys").await,
+            Source::Node(node) => node.inspect().await.map(|it| sure_keys(it.keys(), &it.view)),
+        }
+    }
+
+    /// What the source waits for before a rolling restart may go on. Call it after a request for the
+    /// view, which finds the cluster's name.
+    pub(crate) async fn catching_up(&self) -> Result<Option<String>, Failure> {
+        match self {
+            Source::Agent(agent) => {
+                let CaughtUp { caught_up, reason } = agent.get("/v1/caught-up").await?;
+                Ok((!caught_up).then(|| reason.unwrap_or_default()))
+            }
+            Source::Node(node) => {
+                match node.operate(&Command::CatchingUp, Vec::new(), DEADLINE).await? {
+                    (Outcome::CatchingUp(reason), _) => Ok(reason),
+                    _ => Err(node.unexpected()),
+                }
+            }
         }
     }
 

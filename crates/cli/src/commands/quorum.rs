@@ -1,10 +1,9 @@
-//! `headcount quorum`: whether an agent has quorum.
+//! `headcount quorum`: whether an agent or a node has quorum.
 
 use headcount::quorum::Basis;
 use headcount::view::QuorumView;
 
-use crate::client::Agent;
-use crate::client::source::Source;
+use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::list;
@@ -15,7 +14,7 @@ use crate::show::terminal::{Colour, Terminal};
 #[derive(clap::Args)]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     /// Prints one JSON document
     #[arg(long)]
@@ -63,8 +62,8 @@ fn text(quorum: &QuorumView, terminal: &Terminal) -> String {
 /// # Errors
 /// No agent answers, or it has no quorum.
 pub(crate) async fn run(args: Args) -> Result<(), Failure> {
-    let quorum: QuorumView = args.agent.get("/v1/quorum").await?;
-    let view = Source::Agent(args.agent.clone()).view_for_text().await?;
+    let source = args.source.open().await?;
+    let (quorum, view) = (source.quorum().await?, source.view_for_text().await?);
     let terminal = Terminal::now();
     if args.json {
         output::json(&quorum)?;

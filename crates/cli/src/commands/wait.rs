@@ -1,4 +1,4 @@
-//! `headcount wait`: blocks until a cluster has its members or has converged, or until an agent has
+//! `headcount wait`: blocks until a cluster has its members or has converged, or until a member has
 //! caught up.
 
 use std::io::{self, IsTerminal};
@@ -8,7 +8,6 @@ use headcount::view::View;
 use humantime::format_duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::api::restarts::CaughtUp;
 use crate::assessment::partition;
 use crate::assessment::{State, is_peer, sign_of_being_alone};
 use crate::client::source::{Source, SourceArgs};
@@ -59,9 +58,9 @@ pub(crate) struct Args {
     #[arg(long)]
     converged: bool,
 
-    /// Waits until a rolling restart may stop the next member: this agent has the shared maps and
+    /// Waits until a rolling restart may stop the next member: this member has the shared maps and
     /// the missing members of its peers, and hears all live voters. Implies --members 2
-    #[arg(long, conflicts_with = "node")]
+    #[arg(long)]
     caught_up: bool,
 
     /// Exits with 1 after this time, and says what is missing
@@ -219,14 +218,8 @@ async fn check(
 }
 
 async fn check_caught_up(source: &Source, name: &str) -> Result<(), Failure> {
-    // The flag conflicts with `--node`.
-    let Source::Agent(agent) = source else {
-        return Err(Failure::input("--caught-up", "needs an agent"));
-    };
-    match agent.get("/v1/caught-up").await? {
-        CaughtUp { caught_up: true, .. } => Ok(()),
-        CaughtUp { reason, .. } => {
-            Err(Failure::Unmet(format!("{name} has not caught up: {}", reason.unwrap_or_default())))
-        }
+    match source.catching_up().await? {
+        None => Ok(()),
+        Some(reason) => Err(Failure::Unmet(format!("{name} has not caught up: {reason}"))),
     }
 }

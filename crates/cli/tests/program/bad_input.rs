@@ -141,10 +141,8 @@ fn an_unreachable_agent_is_reported_with_its_address() {
     for command in ["members", "view", "health", "doctor", "quorum", "report", "keys", "bans"] {
         let ended = headcount(&[command, "--agent", &address]);
         assert_eq!((ended.code, ended.stdout.as_str()), (Some(3), ""), "{command}");
-        let hints = [&address, "no agent answers", "--agent"];
+        let hints = [&address, "no agent answers", "--agent", "--node"];
         assert!(hints.iter().all(|hint| ended.stderr.contains(*hint)), "{}", ended.stderr);
-        let takes_node = !["quorum", "keys"].contains(&command);
-        assert_eq!(ended.stderr.contains("--node"), takes_node, "{command}: {}", ended.stderr);
     }
 }
 

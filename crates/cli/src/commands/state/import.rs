@@ -5,17 +5,15 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use headcount::internal::operation::MapId;
 use headcount::internal::text;
 use headcount::store::Limits;
-use hyper::Method;
 use hyper::body::Bytes;
 
 use super::Scope;
-use crate::api::DELIVERY_DEADLINE;
-use crate::api::error::Code;
-use crate::api::state::{BatchOutcome, EntryBatch, KeyValue};
+use crate::api::state::{BatchOutcome, KeyValue};
 use crate::client::list::Sink;
-use crate::client::{Agent, DEADLINE};
+use crate::client::source::SourceArgs;
 use crate::failure::Failure;
 use crate::output;
 use crate::show::format::plural;
@@ -37,7 +35,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[command(mut_arg("map", |map| map.required(true).help("The shared map to write to")))]
 pub(crate) struct Args {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     #[command(flatten)]
     scope: Scope,
@@ -71,13 +69,12 @@ impl Sink<KeyValue> for Entries {
     }
 }
 
-pub(super) async fn run(Args { agent, scope, file }: Args) -> Result<(), Failure> {
-    let map = scope.map.clone().unwrap_or_default();
-    Limits::default().check(&map, None).map_err(|error| Failure::input("--map", error))?;
-    let entries = read(&file, map)?;
-    let path = scope.path(None);
-    let entries = agent.store_reader().requiring_data(true).list(&path, entries).await?;
-    let first = send(&agent, &path, Vec::new()).await?;
+pub(super) async fn run(Args { source, scope, file }: Args) -> Result<(), Failure> {
+    let map = MapId { name: scope.map.unwrap_or_default(), lifetime: scope.lifetime };
+    Limits::default().check(&map.name, None).map_err(|error| Failure::input("--map", error))?;
+    let source = source.open().await?;
+    let entries = source.list(Some(&map), "", true, read(&file, map.name.clone())?).await?;
+    let first = source.import(&map, Vec::new()).await?;
 
     let mut entries = Vec::from_iter(entries.by_key);
     let total = |bytes: fn(&Entry) -> usize| entries.iter().map(|(_, it)| bytes(it)).sum::<usize>();
@@ -93,8 +90,9 @@ pub(super) async fn run(Args { agent, scope, file }: Args) -> Result<(), Failure
 
     let count = plural(entries.len() as u64, "key");
     let send = async |batch| {
-        let outcome = send(&agent, &path, batch).await?;
-        let text = "the agent has restarted, and may have lost entries; run the import again";
+        let outcome = source.import(&map, batch).await?;
+        let text =
+            "the agent or node has restarted, and may have lost entries; run the import again";
         (outcome.process == first.process).then_some(outcome).ok_or(Failure::Unmet(text.to_owned()))
     };
     let interval = if io::stderr().is_terminal() { PROGRESS_INTERVAL } else { LOG_INTERVAL };
@@ -153,23 +151,12 @@ fn read(file: &Path, map: String) -> Result<Entries, Failure> {
     Ok(Entries { map, by_key })
 }
 
-fn next_batch(entries: &[(String, Entry)]) -> Vec<KeyValue> {
+fn next_batch(entries: &[(String, Entry)]) -> Vec<(&str, &Bytes)> {
     let mut bytes = 0;
     let batch = entries.iter().take_while(|(_, entry)| {
         let has_room = bytes < BATCH_BYTES;
         bytes += entry.bytes;
         has_room
     });
-    batch.map(|(key, entry)| KeyValue::new(None, key, &entry.value)).collect()
-}
-
-async fn send(agent: &Agent, path: &str, entries: Vec<KeyValue>) -> Result<BatchOutcome, Failure> {
-    let batch = EntryBatch { entries };
-    let sent = agent.send_for(Method::POST, path, &batch, DEADLINE + DELIVERY_DEADLINE).await;
-    sent.map_err(|error| match error.code {
-        Some(Code::MethodNotAllowed) => Failure::Input(
-            "the agent runs an older release, which takes no import; upgrade it".to_owned(),
-        ),
-        _ => error.into(),
-    })
+    batch.map(|(key, entry)| (key.as_str(), &entry.value)).collect()
 }

@@ -6,17 +6,17 @@ mod import;
 use std::io::{Read, Write};
 use std::time::Duration;
 
+use headcount::internal::operation::MapId;
 use headcount::store::Limits;
-use http_body_util::{BodyExt, Full};
 use humantime::format_duration;
 use hyper::body::Bytes;
-use hyper::{Method, Request};
 
-use crate::api::DELIVERY_DEADLINE;
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
 use crate::client::list::Sink;
+use crate::client::source::SourceArgs;
+use crate::client::store::lifetime_parameter;
 use crate::client::stream::follow;
-use crate::client::{Agent, DEADLINE, RequestError, escape};
+use crate::client::{Agent, escape};
 use crate::failure::Failure;
 use crate::show::format::plural;
 use crate::show::table;
@@ -39,16 +39,16 @@ pub(crate) enum Command {
     ///
     /// A member's key is lost when its agent restarts. A shared map survives a stop of all members
     /// if they have a --state file. A write to a shared map waits up to 3 s until it can survive a
-    /// crash of the agent, and warns otherwise.
+    /// crash of the agent or node, and warns otherwise.
     Set(SetArgs),
     /// Deletes a key of the agent's member, or of a shared map
     Delete(DeleteArgs),
     /// Prints the keys, and then each change, until Ctrl-C
-    Watch(ListArgs),
+    Watch(WatchArgs),
     /// Writes the output of `state list --json` to a shared map
     ///
     /// Checks all entries and their total size first. Deletes nothing, and restarts the lifetime of
-    /// each entry. Exits with 0 only when all entries can survive a crash of the agent.
+    /// each entry. Exits with 0 only when all entries can survive a crash of the agent or node.
     Import(import::Args),
 }
 
@@ -66,10 +66,7 @@ struct Scope {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct ListArgs {
-    #[command(flatten)]
-    agent: Agent,
-
+struct ListArgs {
     #[command(flatten)]
     scope: Scope,
 
@@ -83,11 +80,23 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(clap::Args)]
+pub(crate) struct WatchArgs {
+    #[command(flatten)]
+    agent: Agent,
+
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+#[derive(clap::Args)]
 pub(crate) struct SnapshotArgs {
+    #[command(flatten)]
+    source: SourceArgs,
+
     #[command(flatten)]
     list: ListArgs,
 
-    /// Fails if the agent may not have the cluster's data, instead of printing a warning
+    /// Fails if the agent or node may not have the cluster's data, instead of printing a warning
     #[arg(long)]
     complete: bool,
 }
@@ -95,9 +104,9 @@ pub(crate) struct SnapshotArgs {
 #[derive(clap::Args)]
 pub(crate) struct MapsArgs {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
-    /// Fails if the agent may not have the cluster's data, instead of printing a warning
+    /// Fails if the agent or node may not have the cluster's data, instead of printing a warning
     #[arg(long)]
     complete: bool,
 
@@ -109,7 +118,7 @@ pub(crate) struct MapsArgs {
 #[derive(clap::Args)]
 pub(crate) struct GetArgs {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     #[command(flatten)]
     scope: Scope,
@@ -117,7 +126,7 @@ pub(crate) struct GetArgs {
     /// The key
     key: String,
 
-    /// The member that wrote it. Default: the agent's
+    /// The member that wrote it. Default: that of the agent or node
     #[arg(long, conflicts_with = "map")]
     member: Option<String>,
 }
@@ -125,7 +134,7 @@ pub(crate) struct GetArgs {
 #[derive(clap::Args)]
 pub(crate) struct SetArgs {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     #[command(flatten)]
     scope: Scope,
@@ -149,7 +158,7 @@ pub(crate) struct SetArgs {
 #[derive(clap::Args)]
 pub(crate) struct DeleteArgs {
     #[command(flatten)]
-    agent: Agent,
+    source: SourceArgs,
 
     #[command(flatten)]
     scope: Scope,
@@ -164,19 +173,15 @@ pub(crate) struct DeleteArgs {
 /// No agent answers, there is no such key, or a key or value is too long.
 pub(crate) async fn run(command: Command) -> Result<(), Failure> {
     match command {
-        Command::List(args) => list(&args.list, args.complete).await,
+        Command::List(args) => list(&args).await,
         Command::Import(args) => import::run(args).await,
         Command::Maps(args) => maps(&args).await,
-        Command::Watch(args) => watch(&args).await,
-        Command::Get(GetArgs { agent, scope, key, member }) => {
-            let is_own_key = member.is_none() && scope.map.is_none();
-            let agent = if is_own_key { agent } else { agent.store_reader() };
-            let member = member.map(|member| format!("member={}", escape(&member)));
-            let path = scope.path(Some(&key)) + &member.unwrap_or_default();
-            let value = send(&agent, Method::GET, &path, Bytes::new(), DEADLINE).await?;
+        Command::Watch(args) => watch(&args.agent, &args.list).await,
+        Command::Get(GetArgs { source, scope, key, member }) => {
+            let value = source.open().await?.value(scope.map().as_ref(), member, &key).await?;
             std::io::stdout().write_all(&value).map_err(Failure::from)
         }
-        Command::Set(SetArgs { agent, scope, key, value, duration }) => {
+        Command::Set(SetArgs { source, scope, key, value, duration }) => {
             let mut bytes = value.into_bytes();
             if bytes == b"-" {
                 bytes.clear();
@@ -191,52 +196,31 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
                 }
             }
 
-            let time = duration.map(|time| format!("for={}ms", time.as_millis()));
-            let path = scope.path(Some(&key)) + &time.unwrap_or_default();
-            scope.write(&agent, Method::PUT, &path, bytes.into()).await
+            write(&source, &scope, &key, Some(bytes.into()), duration).await
         }
-        Command::Delete(DeleteArgs { agent, scope, key }) => {
-            scope.write(&agent, Method::DELETE, &scope.path(Some(&key)), Bytes::new()).await
+        Command::Delete(DeleteArgs { source, scope, key }) => {
+            write(&source, &scope, &key, None, None).await
         }
     }
 }
 
 impl Scope {
-    /// The path of one key, or of all. More parameters may follow.
-    fn path(&self, key: Option<&str>) -> String {
-        let key = key.map(|key| format!("/{}", escape(key))).unwrap_or_default();
-        match &self.map {
-            Some(map) => format!("/v1/maps/{}{key}?{}", escape(map), self.lifetime()),
-            None => format!("/v1/state{key}?"),
-        }
+    fn map(&self) -> Option<MapId> {
+        self.map.clone().map(|name| MapId { name, lifetime: self.lifetime })
     }
+}
 
-    /// The path of all changes. More parameters may follow.
-    fn changes_path(&self) -> String {
-        match &self.map {
-            Some(map) => format!("/v1/map-changes?map={}&{}", escape(map), self.lifetime()),
-            None => "/v1/state-changes?".to_owned(),
-        }
-    }
-
-    /// Sends a write. One to a shared map waits until it can survive a crash of the agent.
-    async fn write(
-        &self,
-        agent: &Agent,
-        method: Method,
-        path: &str,
-        body: Bytes,
-    ) -> Result<(), Failure> {
-        let (path, deadline) = match self.map {
-            Some(_) => (format!("{path}wait=true"), DEADLINE + DELIVERY_DEADLINE),
-            None => (path.to_owned(), DEADLINE),
-        };
-        Ok(send(agent, method, &path, body, deadline).await.map(drop)?)
-    }
-
-    fn lifetime(&self) -> String {
-        let lifetime = self.lifetime.map(|time| format!("lifetime={}ms&", time.as_millis()));
-        lifetime.unwrap_or_default()
+async fn write(
+    source: &SourceArgs,
+    scope: &Scope,
+    key: &str,
+    value: Option<Bytes>,
+    duration: Option<Duration>,
+) -> Result<(), Failure> {
+    let source = source.open().await?;
+    match scope.map() {
+        Some(map) => source.write_entry(&map, key, value).await,
+        None => source.write_own_key(key, value, duration).await,
     }
 }
 
@@ -280,8 +264,8 @@ impl Listing {
     }
 }
 
-async fn list(args: &ListArgs, requires_data: bool) -> Result<(), Failure> {
-    let path = format!("{}prefix={}", args.scope.path(None), escape(&args.prefix));
+async fn list(SnapshotArgs { source, list: args, complete }: &SnapshotArgs) -> Result<(), Failure> {
+    let source = source.open().await?;
     // The table leaves out columns without text.
     let member = if args.scope.map.is_some() { "" } else { "member" };
     let listing = Listing {
@@ -291,8 +275,8 @@ async fn list(args: &ListArgs, requires_data: bool) -> Result<(), Failure> {
         widths: Vec::new(),
         has_printed: false,
     };
-    let agent = args.agent.store_reader().requiring_data(requires_data);
-    let mut listing = agent.list(&path, listing).await?;
+    let mut listing =
+        source.list(args.scope.map().as_ref(), &args.prefix, *complete, listing).await?;
     if !listing.block.is_empty() {
         listing.print_block()?;
         return output::raw(if args.json { "\n]\n" } else { "" });
@@ -301,15 +285,14 @@ async fn list(args: &ListArgs, requires_data: bool) -> Result<(), Failure> {
         _ if args.json => output::line("[]"),
         Some(map) => output::line(&format!(
             "the map {map} has no such keys; `headcount state maps{}` lists all maps, each with its --lifetime",
-            args.agent.flags()
+            source.flags()
         )),
         None => output::line("no member has such keys"),
     }
 }
 
 async fn maps(args: &MapsArgs) -> Result<(), Failure> {
-    let agent = args.agent.store_reader().requiring_data(args.complete);
-    let maps: Vec<MapSummary> = agent.get("/v1/maps").await?;
+    let maps = args.source.open().await?.maps(args.complete).await?;
     if args.json {
         return output::json(&maps);
     }
@@ -325,9 +308,14 @@ async fn maps(args: &MapsArgs) -> Result<(), Failure> {
     output::line(&table::fit(["map", "entries", "lifetime"], rows, &Terminal::now()))
 }
 
-async fn watch(args: &ListArgs) -> Result<(), Failure> {
-    let path = format!("{}prefix={}", args.scope.changes_path(), escape(&args.prefix));
-    follow(&args.agent.store_reader(), &path, |data| {
+async fn watch(agent: &Agent, args: &ListArgs) -> Result<(), Failure> {
+    let path = match args.scope.map() {
+        Some(map) => {
+            format!("/v1/map-changes?map={}&{}", escape(&map.name), lifetime_parameter(&map))
+        }
+        None => "/v1/state-changes?".to_owned(),
+    };
+    follow(&agent.store_reader(), &format!("{path}prefix={}", escape(&args.prefix)), |data| {
         if args.json {
             return output::line(data);
         }
@@ -359,19 +347,4 @@ fn shown(key: &KeyValue) -> String {
         Some(text) => text.clone(),
         None => binary(),
     }
-}
-
-async fn send(
-    agent: &Agent,
-    method: Method,
-    path: &str,
-    body: Bytes,
-    deadline: Duration,
-) -> Result<Bytes, RequestError> {
-    let request = Request::builder().method(method).uri(path).body(Full::new(body));
-    let request = request.map_err(|error| Failure::input(path, error))?;
-    let (address, response) = agent.open(request, deadline).await?;
-    let body = response.into_body().collect().await;
-    let body = body.map_err(|error| Failure::NoAnswer(format!("agent {address}: {error}")))?;
-    Ok(body.to_bytes())
 }

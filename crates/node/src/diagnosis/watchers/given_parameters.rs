@@ -75,9 +75,8 @@ impl GivenParameters {
                 "{correct}; a running cluster's period follows its detection time"
             )),
             own => {
-                let set = Part::command(format!("set {own}")).needs_agent(" with ", "");
-                Remedy::from("change the cluster")
-                    + set.or_method("set_parameters")
+                Remedy::from("change the cluster with ")
+                    + Part::command(format!("set {own}"))
                     + format!(", or {correct}")
             }
         };

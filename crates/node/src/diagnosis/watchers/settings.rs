@@ -29,7 +29,7 @@ impl SettingsWatch {
         if !is_ready {
             return;
         }
-        let set = || Part::command("set").needs_agent(" with ", "").or_method("set_parameters");
+        let set = || Remedy::from(" with ") + Part::command("set");
         let findings = without_effect(&self.own, engine.config(), self.wants_wills);
         self.ignored.set((!findings.is_empty()).then(|| {
             let remedy = "change this node's configuration, or the cluster's parameters";

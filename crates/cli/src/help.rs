@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::io;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command};
 
 use crate::agent::options::help::with_headings;
@@ -35,9 +35,10 @@ pub(crate) fn parse(program: Command) -> Result<ArgMatches, clap::Error> {
     let program = grouped(with_negative_numbers(program)).mut_subcommand("agent", with_headings);
     let terminal = Terminal::now();
     // By this width, clap decides whether a description begins beside its flag or below it.
-    let program =
+    let mut program =
         if terminal.height.is_some() { program.term_width(terminal.width) } else { program };
-    program.try_get_matches().map_err(suggest_by_meaning)
+    let matches = program.try_get_matches_from_mut(std::env::args_os());
+    matches.map_err(|error| explain_node(suggest_by_meaning(error), &program))
 }
 
 /// No flag is a digit, so a negative number is always a value.
@@ -61,6 +62,38 @@ fn suggest_by_meaning(mut error: clap::Error) -> clap::Error {
     error.remove(ContextKind::SuggestedSubcommand);
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     error
+}
+
+/// Replaces the error for `--node` in a command that needs an agent. Clap would suggest to pass the
+/// flag as a value.
+fn explain_node(error: clap::Error, program: &Command) -> clap::Error {
+    let typed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    if error.kind() != ErrorKind::UnknownArgument || typed.as_deref() != Some("--node") {
+        return error;
+    }
+    let (mut command, mut words) = (program, Vec::new());
+    for word in std::env::args_os().skip(1) {
+        let Some(inner) = command.find_subcommand(word) else { break };
+        words.push(inner.get_name());
+        command = inner;
+    }
+    if command.get_arguments().all(|argument| argument.get_long() != Some("agent")) {
+        return error;
+    }
+    let instead = match words[..] {
+        ["drain" | "undrain"] => "a service owns its serving state, so let it call `set_serving`",
+        ["tag", ..] => "a service owns its tags, so let it call `set_tags`",
+        ["join"] => "let the service call `set_seeds`",
+        ["leave"] => "stop the service, or use `headcount evict --node`",
+        ["state", "watch"] => {
+            "repeat `headcount state list --node`, or start an agent in the cluster"
+        }
+        ["watch"] => "use `headcount events --follow --node`, or start an agent in the cluster",
+        _ => "start an agent in the cluster, and pass --agent",
+    };
+    let text =
+        format!("`headcount {}` needs an agent, and takes no --node; {instead}\n", words.join(" "));
+    clap::Error::raw(ErrorKind::UnknownArgument, text)
 }
 
 /// Prints help or an error about the arguments. Clap's own wrapping would leave out errors and the

@@ -114,7 +114,12 @@ impl Operator {
             "change-the-voters-of-leader-election" => {
                 self.old_voters = self.voters.values().copied().collect();
                 self.voters.retain(|_, host| Some(*host) == kept);
+                let host = self.site.members()[0];
+                self.site.run(host, "headcount value -- cache '-a key' \"two\n'lines'\"; headcount value cache empty ''");
+                let values = self.site.run(host, "headcount value cache --json");
                 self.follow(section, &Roles::default());
+                assert!(values.contains("lines"), "{values}");
+                assert_eq!(self.site.run(host, "headcount value cache --json"), values);
             }
             _ => self.follow(section, roles),
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use headcount_tests::{Agent, eventually, program, request, skip};
+use headcount_tests::{Agent, assert_refused, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -194,6 +194,20 @@ fn a_running_cluster_is_upgraded_and_rolled_back() {
                         && doctor.status.success()
                 });
                 eventually("the voters store a value", || cluster.value(&["v"]).status.success());
+                // The fourth agent and two of the voters still run the previous release.
+                let listed = run(&cluster.agents[3], "value db --json").stdout;
+                assert_eq!(serde_json::from_slice::<Value>(&listed).unwrap(), json!({ "k": "v" }));
+                let keys = cluster.folder.path().join("keys").display().to_string();
+                let node = [
+                    "--node",
+                    &cluster.agents[3].gossip,
+                    "--cluster",
+                    "upgrade",
+                    "--key-file",
+                    &keys,
+                ];
+                let refusal = format!("it runs release {release}; upgrade it");
+                assert_refused(&[&["state", "maps"][..], &node].concat(), &[&refusal]);
             }
         }
     }

@@ -97,7 +97,7 @@ fn an_agent_has_caught_up_once_it_has_the_maps_of_a_peer() {
     let b = Agent::start("b", &["--seed", &a.gossip]);
     assert_eq!(wait(&b, &["--timeout", "4m"]).stdout, "2 live members, caught up\n");
     assert_eq!(b.send("GET", "/v1/maps/m/k", "").0, 200);
-    assert_eq!(headcount(&["wait", "--caught-up", "--node", &a.gossip]).code, Some(2));
+    assert_eq!(headcount(&["wait", "--caught-up", "--node", &b.gossip]).code, Some(0));
 }
 
 #[test]

@@ -44,6 +44,9 @@ const NOW: Time = Time::from_micros(1 << 60);
 /// The pause after a node had no room for another inspector.
 pub(super) const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
+/// A node waits only briefly for the first encrypted message, so a request is sent in small ones.
+const PART_BYTES: usize = 4_096;
+
 /// The name and the keys of a cluster, with which its nodes can be inspected.
 #[derive(Clone, Debug)]
 pub struct Inspector {
@@ -349,7 +352,9 @@ impl Inspector {
     ) -> Result<(Vec<u8>, Connection<TcpStream>), InspectError> {
         let exchange = async {
             let mut connection = self.open(addresses).await?;
-            connection.write_all(request).await?;
+            for part in request.chunks(PART_BYTES) {
+                connection.write_all(part).await?;
+            }
             let first = connection.first_bytes().await?;
             if let Some(Preamble::Refusal(count)) = Preamble::decode(first) {
                 return Err(connection.refused(count).await);

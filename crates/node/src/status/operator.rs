@@ -17,6 +17,10 @@ use crate::transport::connection::Connection;
 /// A list has broken off after this time without progress.
 const STALL_TIME: Duration = Duration::from_secs(10);
 
+/// A request gets the time that it takes at this rate, which is half of 64 kbit/s. Its progress
+/// cannot be seen, because the kernel takes it at once.
+const UPLOAD_BYTES_PER_SECOND: usize = 4_000;
+
 /// The entries that follow an [`Outcome::List`].
 #[derive(Debug)]
 pub struct Pages(Connection<TcpStream>);
@@ -41,10 +45,10 @@ impl Pages {
 
 impl Inspector {
     /// Has the node at the first of these addresses carry out a command. Sends nothing unencrypted
-    /// that [needs a key](Command::needs_key).
+    /// that [needs a key](Command::needs_key). Large entries extend the deadline.
     ///
     /// # Errors
-    /// See [`InspectError`]. After `Silent`, `Closed` and `Io`, a change may have been made.
+    /// See [`InspectError`]. After `Silent`, `BrokeOff` and `Io`, a change may have been made.
     pub fn operate<'a>(
         &'a self,
         addresses: &'a [SocketAddr],
@@ -57,6 +61,8 @@ impl Inspector {
             let document = serde_json::to_string(command).map_err(invalid)?;
             let request =
                 Operation { document, entries }.encode_request(ClusterId::of(&self.cluster));
+            let deadline =
+                deadline + Duration::from_secs((request.len() / UPLOAD_BYTES_PER_SECOND) as u64);
 
             let mut too_late = InspectError::Silent(deadline);
             let sending = async {
@@ -89,7 +95,7 @@ impl Inspector {
             Ok(found) if found.view.release.as_deref() == Some(PREVIOUS) => {
                 InspectError::OldRelease(found.view.release)
             }
-            Ok(_) => InspectError::BrokeOff,
+            Ok(_) | Err(InspectError::Refused) => InspectError::BrokeOff,
             Err(error) => error,
         }
     }

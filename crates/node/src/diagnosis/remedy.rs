@@ -60,6 +60,10 @@ impl Part {
         Part { operand: Some(name.to_owned()), ..self }
     }
 
+    pub(crate) fn after(self, words: &str) -> Part {
+        Part { text: words.to_owned(), ..self }
+    }
+
     pub(crate) fn at_node(self, address: SocketAddr) -> Part {
         Part { node: Some(address.to_string()), ..self }
     }

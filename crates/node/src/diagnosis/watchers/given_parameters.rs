@@ -5,8 +5,9 @@ use std::time::Duration;
 use headcount_state::Time;
 use headcount_swim::{Config, Detector, Engine};
 
+use super::settings::with_command;
 use crate::base::stats::Parameters;
-use crate::diagnosis::{Part, Problem, ProblemKind, ProblemReporter, Remedy};
+use crate::diagnosis::{Problem, ProblemKind, ProblemReporter, Remedy};
 
 /// Which parameters the program has given. A default that the cluster overrides is no problem.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,10 +58,10 @@ impl GivenParameters {
         let ready_ms = self.adopted.map(|(ready_ms, _)| ready_ms);
         self.is_overruled = ready_ms.is_some() && engine.parameters_set_at_ms() >= ready_ms;
         self.adopted = Some((ready_ms.unwrap_or_else(|| engine.table().unix_millis(now)), used));
-        self.reporter.set(self.problem(used).filter(|_| !self.is_overruled));
+        self.reporter.set(self.problem(used, engine).filter(|_| !self.is_overruled));
     }
 
-    fn problem(&self, adopted: Parameters) -> Option<Problem> {
+    fn problem(&self, adopted: Parameters, engine: &Engine) -> Option<Problem> {
         let noun = self.noun;
         let time = overridden("detection-time", self.detection_time, adopted.detection_time);
         let flag = |detector: Detector| format!("--detector {}", detector.as_str());
@@ -75,8 +76,8 @@ impl GivenParameters {
                 "{correct}; a running cluster's period follows its detection time"
             )),
             own => {
-                Remedy::from("change the cluster with ")
-                    + Part::command(format!("set {own}"))
+                Remedy::from("change the cluster")
+                    + with_command(&format!("set {own}"), engine)
                     + format!(", or {correct}")
             }
         };

@@ -1,6 +1,7 @@
 //! Reports the settings that have no effect in this node's cluster, and members that may run with
 //! other parameters.
 
+use headcount_state::KeyIds;
 use headcount_swim::{Config, Detector, Engine};
 
 use crate::diagnosis::{Part, ProblemKind, ProblemReporter, Remedy};
@@ -29,7 +30,7 @@ impl SettingsWatch {
         if !is_ready {
             return;
         }
-        let set = || Remedy::from(" with ") + Part::command("set");
+        let set = || with_command("set", engine);
         let findings = without_effect(&self.own, engine.config(), self.wants_wills);
         self.ignored.set((!findings.is_empty()).then(|| {
             let remedy = "change this node's configuration, or the cluster's parameters";
@@ -39,6 +40,15 @@ impl SettingsWatch {
             let remedy = Remedy::from("give all members the same parameters") + set();
             ProblemKind::ParametersDiffer.public(reason, remedy + ", or upgrade this node")
         }));
+    }
+}
+
+/// The words "with `headcount set`". Without a key, a node takes that command only from its agent.
+pub(super) fn with_command(set: &str, engine: &Engine) -> Part {
+    let has_key = engine.table().own_attributes().keys != KeyIds::PLAIN;
+    match has_key {
+        true => Part::command(set).after(" with "),
+        false => Part::command(set).needs_agent(" with ", "").or_method("set_parameters"),
     }
 }
 

@@ -1,5 +1,6 @@
 //! The graceful leave of a node.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use headcount_state::{MemberId, Serving};
@@ -99,12 +100,17 @@ impl Node {
     }
 
     /// The process has been told to stop. The state file keeps the hosts that are live now, although
-    /// they may leave before this node does.
+    /// they may leave before this node does, and operators can no longer write here.
     pub(crate) fn note_stop_signal(&self) {
+        self.inner.has_stop_signal.store(true, Ordering::Release);
         let reading = self.inner.shared.read();
         if reading.knows_other_host() {
             self.inner.members_at_stop.get_or_init(|| reading.members.clone());
         }
+    }
+
+    pub(crate) fn has_stop_signal(&self) -> bool {
+        self.inner.has_stop_signal.load(Ordering::Acquire)
     }
 
     fn leave_boxed(&self, deadline: Duration) -> BoxedCall<'_, Leave> {

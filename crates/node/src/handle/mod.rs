@@ -116,6 +116,7 @@ pub(crate) struct Inner {
     pub(crate) agent_progress: catching_up::Progress,
     /// See [`Node::note_stop_signal`].
     pub(crate) members_at_stop: std::sync::OnceLock<Members>,
+    pub(crate) has_stop_signal: std::sync::atomic::AtomicBool,
     /// Closes once the history, the state and the maps are written, and a dedicated thread has ended.
     pub(crate) written: tokio::sync::watch::Receiver<()>,
 }

@@ -52,6 +52,11 @@ impl Command {
     pub fn needs_key(&self) -> bool {
         !matches!(self, Command::CatchingUp)
     }
+
+    /// Whether the command changes the store or the cluster.
+    pub fn is_change(&self) -> bool {
+        matches!(self, Command::Write { .. } | Command::Import { .. } | Command::Set { .. })
+    }
 }
 
 /// The result of a [`Command`].
@@ -135,6 +140,9 @@ pub(crate) async fn carry_out(
                 maps: store.maps().iter().map(|it| (id(it), it.len())).collect(),
                 doubt,
             }
+        }
+        Command::Write { .. } | Command::Import { .. } if node.has_stop_signal() => {
+            Error::Leaving.into()
         }
         Command::Write { map, key } => {
             let value = entries.into_iter().next().map(|entry| entry.value.into());

@@ -4,6 +4,7 @@
 //! each member directly, also to members that are listed as down. If the user gives no cluster
 //! name, an unencrypted node tells its own, and counts a rejected frame.
 
+use std::io::ErrorKind::BrokenPipe;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -85,6 +86,10 @@ impl NodeArgs {
         }
         let settled = settings.map_or_else(OnceLock::new, |_| initial.clone().into());
         Ok(Some(NodeClient { initial, settled, address, flags: self.flags() }))
+    }
+
+    pub(super) fn reads_standard_input(&self) -> bool {
+        self.ticket_file.as_deref() == Some(Path::new("-"))
     }
 
     /// The settings as an agent would take them: flags override variables, and files override
@@ -195,8 +200,23 @@ impl NodeClient {
         match self.inspector().operate(&resolved, command, entries, deadline).await {
             Ok((Outcome::Invalid(text), _)) => Err(Failure::Input(text)),
             Ok((Outcome::Unavailable(text), _)) => Err(Failure::NoAnswer(text)),
+            Err(error @ (InspectError::Silent(_) | InspectError::BrokeOff))
+                if command.is_change() =>
+            {
+                Err(self.interrupted(&error))
+            }
+            Err(InspectError::Io(error)) if command.is_change() && error.kind() == BrokenPipe => {
+                Err(self.interrupted(&InspectError::Io(error)))
+            }
             answer => answer.map_err(|error| self.failure(&error)),
         }
+    }
+
+    fn interrupted(&self, error: &InspectError) -> Failure {
+        Failure::NoAnswer(format!(
+            "node {}: {error}; the change may have been made; check the node and the link, and try again",
+            self.address
+        ))
     }
 
     pub(super) fn failure(&self, error: &InspectError) -> Failure {

@@ -1,6 +1,7 @@
 //! Where a command gets a view from: an agent, or any node.
 
 use std::collections::BTreeMap;
+use std::io::{Stdin, stdin};
 
 use futures_util::future::BoxFuture;
 use headcount::internal::Reader;
@@ -35,6 +36,18 @@ pub(crate) enum Source {
 }
 
 impl SourceArgs {
+    /// The standard input, for the data of a command.
+    ///
+    /// # Errors
+    /// The ticket comes from there.
+    pub(crate) fn standard_input(&self) -> Result<Stdin, Failure> {
+        let problem = "the data comes from the standard input too; pass one of them as a file";
+        match self.node.reads_standard_input() {
+            true => Err(Failure::input("--ticket-file -", problem)),
+            false => Ok(stdin()),
+        }
+    }
+
     /// # Errors
     /// Both sources are named, or the keys for `--node` are invalid.
     pub(crate) async fn open(&self) -> Result<Source, Failure> {

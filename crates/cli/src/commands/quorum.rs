@@ -32,7 +32,7 @@ fn text(quorum: &QuorumView, terminal: &Terminal) -> String {
             "{title}  none is configured; this node reaches {heard} of the {of} members that it knows"
         );
         lines.push(terminal.wrap(&text, 2));
-        let next = "next: start all agents with the same --voter names, or with --expected-size";
+        let next = "next: give all members the same voters (--voter), or an expected size (--expected-size)";
         lines.push(terminal.wrap(next, 6));
     } else {
         let members = if basis == Basis::Voters.as_str() { "voters" } else { "expected members" };

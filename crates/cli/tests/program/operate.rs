@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
+use std::thread;
 use std::time::Duration;
 
+use headcount::internal::NodeInternals;
 use headcount::internal::inspector::{InspectError, Inspector, Pages};
 use headcount::internal::operation::{Command, MapId, Outcome};
 use headcount::{Builder, Node};
@@ -131,6 +133,7 @@ fn each_command_prints_the_same_through_an_agent_and_through_its_node() {
     let table = [
         (0, "wait --caught-up".to_owned()),
         (0, "state maps".to_owned()),
+        (2, "state list --map=".to_owned()),
         (0, "state set k v --map m".to_owned()),
         (0, "state set k brief --map m --lifetime 1h".to_owned()),
         (2, format!("state set {} v --map m", "k".repeat(256))),
@@ -217,6 +220,8 @@ fn an_incomplete_store_knows_no_absent_key_and_a_leaving_node_takes_no_write() {
     says("state list --map m", 0, "warning: the node may not have the cluster's data (joining)");
     says("state maps --complete", 3, "may not have the cluster's data");
     says("state set k v --map m", 0, "warning: the change is made, but may be lost");
+    node.note_stop_signal();
+    says("state delete k --map m", 3, "is leaving");
     cluster.runtime.block_on(node.leave(Duration::from_millis(100)));
     says("state delete k --map m", 3, "is leaving");
 }
@@ -261,6 +266,56 @@ fn stalled_lists_show_one_moment_keep_no_inspector_out_and_lose_their_connection
     drop(later);
 }
 
+/// Relays connections to `node`, at 8 kB/s in that direction. Returns its own address.
+fn slow_link(node: SocketAddr) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    thread::spawn(move || {
+        for mut caller in listener.incoming().flatten() {
+            let mut callee = TcpStream::connect(node).expect("the node");
+            let [mut from, mut to] = [&callee, &caller].map(|it| it.try_clone().expect("a socket"));
+            thread::spawn(move || std::io::copy(&mut from, &mut to));
+            let mut part = [0; 800];
+            while let Ok(length @ 1..) = caller.read(&mut part)
+                && callee.write_all(&part[..length]).is_ok()
+            {
+                thread::sleep(Duration::from_millis(100));
+            }
+        }
+    });
+    address.to_string()
+}
+
+#[test]
+fn an_import_passes_a_slow_link() {
+    let shell = Shell::new(&new_key());
+    let cluster = Embedded::start(&["a", "b"], |it| shell.settings(it));
+    let entry = |key: u32| json!({ "key": key.to_string(), "value": "x".repeat(10_000) });
+    fs::write(shell.path("backup"), json!(Vec::from_iter((0..8).map(entry))).to_string()).unwrap();
+    let flags = shell.flags(&slow_link(cluster.nodes[0].address()));
+    let ended = run(&format!("state import {} --map m {flags}", shell.text("backup")));
+    assert_eq!(ended.stdout, "imported 8 keys\n", "{}", ended.stderr);
+}
+
+#[test]
+fn doctor_suggests_set_only_where_the_node_takes_it() {
+    let shell = Shell::new(&new_key());
+    for has_key in [true, false] {
+        let settings = |it| if has_key { shell.settings(it) } else { it };
+        let mut cluster = Embedded::start(&["a"], settings);
+        cluster.add("b", |it| settings(it).detection_time(Duration::from_secs(9)));
+        let node = &cluster.nodes[1];
+        eventually("b reports its setting", || !node.problems().is_empty());
+        let text = match has_key {
+            true => shell.run(node, "doctor").stdout,
+            false => run(&format!("doctor --node {}", node.address())).stdout,
+        };
+        let text = Vec::from_iter(text.split_whitespace()).join(" ");
+        assert_eq!(text.contains("headcount set --detection-time 9s --node"), has_key, "{text}");
+        assert_eq!(text.contains("Node::set_parameters"), !has_key, "{text}");
+    }
+}
+
 #[test]
 fn a_command_that_needs_an_agent_says_so_and_names_the_alternative() {
     for (command, alternative) in [
@@ -271,6 +326,8 @@ fn a_command_that_needs_an_agent_says_so_and_names_the_alternative() {
         ("value db", "start an agent"),
         ("state set k v", "--map"),
         ("state delete k", "--map"),
+        ("state set k - --map m --ticket-file -", "one of them as a file"),
+        ("state import --map m --ticket-file -", "one of them as a file"),
     ] {
         let line = format!("{command} --node 127.0.0.1:1");
         assert_refused(&Vec::from_iter(line.split(' ')), &[alternative]);

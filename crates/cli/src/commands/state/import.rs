@@ -71,9 +71,9 @@ impl Sink<KeyValue> for Entries {
 
 pub(super) async fn run(Args { source, scope, file }: Args) -> Result<(), Failure> {
     let map = MapId { name: scope.map.unwrap_or_default(), lifetime: scope.lifetime };
-    Limits::default().check(&map.name, None).map_err(|error| Failure::input("--map", error))?;
+    let input = (file.as_os_str() == "-").then(|| source.standard_input()).transpose()?;
     let source = source.open().await?;
-    let entries = source.list(Some(&map), "", true, read(&file, map.name.clone())?).await?;
+    let entries = source.list(Some(&map), "", true, read(input, &file, map.name.clone())?).await?;
     let first = source.import(&map, Vec::new()).await?;
 
     let mut entries = Vec::from_iter(entries.by_key);
@@ -122,10 +122,10 @@ pub(super) async fn run(Args { source, scope, file }: Args) -> Result<(), Failur
 }
 
 /// Reads and checks all entries.
-fn read(file: &Path, map: String) -> Result<Entries, Failure> {
-    let (name, text) = match file.as_os_str() == "-" {
-        true => ("standard input".to_owned(), text::decode(io::stdin(), INPUT_BYTES_MAX)),
-        false => (file.display().to_string(), text::read(file, INPUT_BYTES_MAX)),
+fn read(input: Option<io::Stdin>, file: &Path, map: String) -> Result<Entries, Failure> {
+    let (name, text) = match input {
+        Some(input) => ("standard input".to_owned(), text::decode(input, INPUT_BYTES_MAX)),
+        None => (file.display().to_string(), text::read(file, INPUT_BYTES_MAX)),
     };
     let text = text.map_err(|error| Failure::input(&name, error))?;
     let listed: Vec<KeyValue> = serde_json::from_str(&text).map_err(|error| {

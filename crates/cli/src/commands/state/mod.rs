@@ -56,7 +56,7 @@ pub(crate) enum Command {
 #[derive(clap::Args)]
 struct Scope {
     /// A shared map, which any member writes, instead of the members' keys
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = map_name)]
     map: Option<String>,
 
     /// How long keys of the map live after their last write. Default: for ever. Maps with different
@@ -186,7 +186,7 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
             if bytes == b"-" {
                 bytes.clear();
                 let limit = Limits::default().value_bytes;
-                let read = std::io::stdin().take(limit as u64 + 1).read_to_end(&mut bytes);
+                let read = source.standard_input()?.take(limit as u64 + 1).read_to_end(&mut bytes);
                 read.map_err(|error| Failure::input("standard input", error))?;
                 if bytes.len() > limit {
                     let problem = format!(
@@ -202,6 +202,12 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
             write(&source, &scope, &key, None, None).await
         }
     }
+}
+
+fn map_name(name: &str) -> Result<String, String> {
+    let checked = Limits::default().check(name, None);
+    checked.map_err(|error| format!("a map is named as a key is, and {error}"))?;
+    Ok(name.to_owned())
 }
 
 impl Scope {

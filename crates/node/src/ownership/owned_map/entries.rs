@@ -8,12 +8,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::task::yield_now;
 use tracing::{Level, Span};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::history::{History, Reader, Standing};
 use super::lock;
-use crate::base::task::{message_of, yield_to_any_thread};
+use crate::base::task::message_of;
 use crate::ownership::OwnershipChanges;
 
 /// With a million keys, a pass handles one shard in about a millisecond.
@@ -151,7 +152,7 @@ impl<T> Entries<T> {
             visited += entries.len();
             if visited >= ENTRIES_PER_TURN {
                 visited = 0;
-                yield_to_any_thread().await;
+                yield_now().await;
             }
         }
     }

@@ -95,6 +95,24 @@ async fn remove_and_retain_take_values_without_a_move_and_retain_skips_one_in_us
     assert_eq!((map.len(), moved.lock().unwrap().len()), (4, 0));
 }
 
+/// The runtime polls the main future as seldom as its sockets and timers.
+#[tokio::test(start_paused = true)]
+async fn a_pass_lets_the_runtime_poll_its_sockets_after_each_few_values() {
+    let (_cluster, map, _) = map_among(1).await;
+    for number in 0..30_000 {
+        get(&map, &number.to_string(), number).await.unwrap();
+    }
+    let visited = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&visited);
+    let keep = move |_: &str, _: &mut u64| counter.fetch_add(1, Ordering::Relaxed) < usize::MAX;
+    let pass = tokio::spawn(async move { map.retain(keep).await });
+    while !pass.is_finished() {
+        tokio::spawn(ready(())).await.unwrap();
+        let in_one_turn = visited.swap(0, Ordering::Relaxed);
+        assert!(in_one_turn < 1_000, "{in_one_turn}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_join_moves_only_the_keys_of_the_new_member_and_a_drain_the_rest() {
     let (mut cluster, map, moved) = map_among(1).await;

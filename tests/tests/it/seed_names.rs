@@ -74,6 +74,17 @@ fn doctor_says_to_remove_a_dead_host_from_the_name_and_not_the_seed() {
 }
 
 #[test]
+fn doctor_says_how_to_run_alone_if_the_name_lists_only_other_hosts() {
+    check("doctor_says_how_to_run_alone_if_the_name_lists_only_other_hosts", |net, sockets| {
+        let [host] = net.hosts([("two", "10.99.0.2")]);
+        let agent = start(&host, "b", sockets, &["10.99.0.1"], &[]);
+        eventually("doctor names the address", || doctor(&host, &agent).contains("10.99.0.1:7946"));
+        let report = doctor(&host, &agent);
+        assert!(report.contains("run this node alone") && !report.contains("DNS name"), "{report}");
+    });
+}
+
+#[test]
 fn an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late() {
     check("an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late", |net, sockets| {
         let [host] = net.hosts([("two", "10.99.0.2")]);

@@ -39,6 +39,8 @@ pub(crate) struct SeedProblems {
     /// The loopback address to which this node is bound, if any.
     pub(crate) loopback: Option<SocketAddr>,
     pub(crate) names: SeedNames,
+    /// Those of the names that also list this node. It can run alone once they list no other host.
+    pub(crate) own_names: SeedNames,
     /// Names that do not resolve.
     pub(crate) unresolved: Vec<Problem>,
     /// All seeds are this node itself.
@@ -62,7 +64,7 @@ impl SeedProblems {
         );
         // Without its DNS name, the node would not find the hosts that start later.
         let has_other_remedy = self.failing.iter().any(|(seed, (error, _))| {
-            self.confined_to(*seed, error).is_some() || self.names.host_of(*seed).is_some()
+            self.confined_to(*seed, error).is_some() || self.own_names.host_of(*seed).is_some()
         });
         let may_run_alone = failing.iter().all(is_down) && !has_other_remedy;
         if let Some(last) = failing.pop_if(|_| may_run_alone) {
@@ -101,7 +103,7 @@ impl SeedProblems {
         }
         let problem = self.with_port_hint(failing_seed(seed, error, cause), seed, error);
         let (Some(name), Some(kind), true) =
-            (self.names.host_of(seed), ProblemKind::of(&problem), is_down(&problem))
+            (self.own_names.host_of(seed), ProblemKind::of(&problem), is_down(&problem))
         else {
             return problem;
         };

@@ -110,6 +110,8 @@ impl JoinAttempts {
     }
 
     pub(crate) fn set_names(&mut self, names: SeedNames) {
+        let own = names.0.iter().filter(|(_, listed)| listed.iter().any(|it| self.leads_here(*it)));
+        self.problems.own_names = SeedNames(own.cloned().collect());
         self.problems.names = names;
     }
 

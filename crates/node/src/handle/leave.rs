@@ -100,7 +100,7 @@ impl Node {
     }
 
     /// The process has been told to stop. The state file keeps the hosts that are live now, although
-    /// they may leave before this node does, and operators can no longer write here.
+    /// they may leave before this node does, and operators' writes are refused.
     pub(crate) fn note_stop_signal(&self) {
         self.inner.has_stop_signal.store(true, Ordering::Release);
         let reading = self.inner.shared.read();

@@ -69,7 +69,7 @@ impl History {
 
 pub(super) struct Reader {
     state: Mutex<(OwnershipChanges, Arc<History>)>,
-    /// Whoever polls the stream passes this, so that it always wakes the map's own task.
+    /// Every poll of the stream uses this waker, so a change always wakes the map's task.
     waker: Waker,
 }
 

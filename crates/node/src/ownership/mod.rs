@@ -22,6 +22,7 @@ mod losses;
 mod own_keys;
 mod owned_map;
 mod readiness;
+mod takeover;
 mod term;
 
 use std::cmp::Reverse;

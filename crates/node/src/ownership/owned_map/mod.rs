@@ -83,7 +83,11 @@ pub enum LoadError<E> {
 
 impl OwnershipChanges {
     /// Creates an empty [`OwnedMap`], with this stream's selection, quorum and rule for being alone.
-    pub fn into_map<T: Send + 'static>(self) -> OwnedMap<T> {
+    ///
+    /// With a required quorum, the map takes the keys of a failed member one detection time later than
+    /// the stream, unless the member's crash is proven. The member may have a quorum until then.
+    pub fn into_map<T: Send + 'static>(mut self) -> OwnedMap<T> {
+        self.delay_takeovers();
         let (readiness, runtime) = (self.readiness(), self.runtime().clone());
         let changed = Arc::new(Notify::new());
         let entries = Arc::new(Entries::new(self, Arc::clone(&changed)));
@@ -112,7 +116,8 @@ async fn drop_lost_values<T>(entries: Weak<Entries<T>>, changed: Arc<Notify>) {
 
 impl<T> OwnedMap<T> {
     /// The member to which a request for `key` should go, which may be this node. `None` if no member
-    /// is selected and serving, or if a doubt or a lost quorum takes all keys away.
+    /// is selected and serving, if a doubt or a lost quorum takes all keys away, or if the key's owner
+    /// [has just failed](OwnershipChanges::into_map).
     pub fn owner(&self, key: &str) -> Option<Member> {
         self.entries.reader.read().owner(key).cloned()
     }

@@ -227,3 +227,61 @@ async fn the_values_end_with_the_node_or_with_the_map() {
         assert_eq!(Arc::strong_count(&value), 1);
     }
 }
+
+const VOTERS: [&str; 5] = ["a", "b", "c", "d", "e"];
+
+/// Five voters, and a map with a required quorum on each.
+async fn maps_with_quorum(seed: u64) -> (Cluster, [OwnedMap<u64>; 5]) {
+    let mut cluster = Cluster::new(seed);
+    for name in VOTERS {
+        cluster.add(name, |builder| builder.voters(VOTERS)).await;
+    }
+    sleep(SECOND * 20).await;
+    let map = |name| cluster.node(name).watch_ownership(|_| true).require_quorum().into_map();
+    let maps = VOTERS.map(map);
+    (cluster, maps)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minority_takes_no_key_of_the_majority_as_a_partition_begins_or_heals() {
+    for seed in 0..8 {
+        let (cluster, [a, b, ..]) = maps_with_quorum(seed).await;
+        let is_of_majority = |key: &String| a.owner(key).is_some_and(|it| it.name().as_str() > "b");
+        let keys = Vec::from_iter((0..32).map(|key| key.to_string()).filter(is_of_majority));
+        cluster.cut(["a", "b"], ["c", "d", "e"]);
+        for tick in 0..700 {
+            if tick == 500 {
+                cluster.heal();
+            }
+            sleep(SECOND / 50).await;
+            for key in &keys {
+                let is_taken = get(&a, key, 0).await.is_ok() || get(&b, key, 0).await.is_ok();
+                assert!(!is_taken, "seed {seed}, tick {tick}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_quorum_a_silent_member_keeps_its_keys_for_a_detection_time_after_the_verdict() {
+    let (mut cluster, [map, ..]) = maps_with_quorum(0).await;
+    let (own, of_silent) = (key_of(&map, "a"), key_of(&map, "e"));
+    drop(get(&map, &own, 1).await);
+    cluster.freeze("e").await;
+    cluster.until(|| cluster.node("a").member("e").is_some_and(|it| !it.is_live())).await;
+
+    sleep(SECOND * 4).await;
+    assert!(map.owner(&of_silent).is_none() && map.takes_requests());
+    sleep(SECOND).await;
+    assert!(map.owner(&of_silent).is_some());
+    assert_eq!(*get(&map, &own, 2).await.unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_a_crashed_member_move_at_once_even_with_a_quorum() {
+    let (mut cluster, [map, ..]) = maps_with_quorum(0).await;
+    let key = key_of(&map, "e");
+    cluster.kill("e").await;
+    sleep(SECOND).await;
+    assert!(map.owner(&key).is_some_and(|owner| owner.name() != "e"));
+}

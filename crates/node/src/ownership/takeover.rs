@@ -1,4 +1,4 @@
-//! Delays the takeover of a failed member's keys until a quorum has made it safe.
+//! Delays the takeover of a failed member's keys by one quorum lease.
 //!
 //! A verdict can come before the end of two leases. The failed member may still have its own, and
 //! resume after a stall without a doubt. And this node may be the one that is cut off, with a lease
@@ -8,35 +8,56 @@
 use std::sync::Arc;
 
 use headcount_state::{Serving, Status, Time};
-use headcount_swim::Member;
+use headcount_swim::{Member, Members};
 
 use crate::published::state::Published;
 
-#[derive(Default)]
 pub(super) struct Takeover {
-    /// Since when the node has had its majority, and the count of lapses at that time.
-    majority: Option<(Time, u64)>,
+    began: Time,
+    /// The members and the count of lapses when the node was last seen with a majority.
+    last_majority: Option<(Members, u64)>,
     /// The failed members that keep their keys, each with the time at which it loses them.
     held: Vec<(Arc<Member>, Time)>,
 }
 
 impl Takeover {
-    /// Finds the failed members that keep their keys. Takes time proportional to the number of members.
-    pub(super) fn update(&mut self, now: Time, state: &Published) {
-        self.held.clear();
-        if !state.has_majority_at(now) {
-            self.majority = None;
-            return;
-        }
-        let lapses = state.lapses.no_majority;
-        self.majority.take_if(|(_, known)| *known != lapses);
-        let (majority_since, _) = *self.majority.get_or_insert((now, lapses));
+    pub(super) fn new(now: Time) -> Takeover {
+        Takeover { began: now, last_majority: None, held: Vec::new() }
+    }
 
+    /// Finds the failed members that keep their keys. Takes time proportional to the number of members.
+    pub(super) fn update(
+        &mut self,
+        now: Time,
+        state: &Published,
+        select: &dyn Fn(&Member) -> bool,
+    ) {
+        if !state.has_majority_at(now) {
+            return self.held.clear();
+        }
         let lease = state.report.parameters.detection_time;
-        let silent = state.members.iter_shared().filter(|member| may_still_work(member));
-        let ends = silent.map(|member| (member, member.since().max(majority_since) + lease));
-        let held = ends.filter(|(_, end)| now < *end);
-        self.held.extend(held.map(|(member, end)| (Arc::clone(member), end)));
+        let lapses = state.lapses.no_majority;
+        let before = self.last_majority.replace((state.members.clone(), lapses));
+        // A node that has just started has not been in a minority, and must serve at once in a deploy.
+        let is_regained = before.as_ref().map_or(now > self.began + lease, |it| it.1 != lapses);
+
+        let held = std::mem::take(&mut self.held);
+        let end_of = |member: &Member| {
+            let known = before.as_ref().and_then(|(members, _)| members.shared(member.id()));
+            match known {
+                _ if is_regained => Some(now + lease),
+                None => Some(member.since() + lease),
+                // The verdict itself may be old, as after a partition.
+                Some(known) if known.is_live() || known.life() != member.life() => {
+                    Some(now + lease)
+                }
+                Some(_) => held.iter().find(|(it, _)| it.id() == member.id()).map(|(_, end)| *end),
+            }
+        };
+        for member in state.members.iter_shared().filter(|it| may_still_work(it) && select(it)) {
+            let end = end_of(member).filter(|end| now < *end);
+            self.held.extend(end.map(|end| (Arc::clone(member), end)));
+        }
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Arc<Member>> {
@@ -47,17 +68,10 @@ impl Takeover {
     pub(super) fn due(&self) -> Option<Time> {
         self.held.iter().map(|(_, end)| *end).min()
     }
-
-    /// Whether a member's time is over, or its end has become certain.
-    pub(super) fn is_outdated(&self, now: Time, state: &Published) -> bool {
-        self.held.iter().any(|(member, end)| {
-            *end <= now || !state.members.shared(member.id()).is_some_and(|it| may_still_work(it))
-        })
-    }
 }
 
 fn may_still_work(member: &Member) -> bool {
-    matches!(member.status(), Status::Failed | Status::Closed)
+    member.status() == Status::Failed
         && !member.is_proven_dead()
         && member.serving() == Serving::Serving
 }

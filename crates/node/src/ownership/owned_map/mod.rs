@@ -84,8 +84,9 @@ pub enum LoadError<E> {
 impl OwnershipChanges {
     /// Creates an empty [`OwnedMap`], with this stream's selection, quorum and rule for being alone.
     ///
-    /// With a required quorum, the map takes the keys of a failed member one detection time later than
-    /// the stream, unless the member's crash is proven. The member may have a quorum until then.
+    /// With a required quorum, the map takes the keys of a failed member one detection time after the
+    /// verdict, or after this node has regained its quorum. Until then, the failed member's quorum lease
+    /// may still be valid. A proven crash causes no delay.
     pub fn into_map<T: Send + 'static>(mut self) -> OwnedMap<T> {
         self.delay_takeovers();
         let (readiness, runtime) = (self.readiness(), self.runtime().clone());
@@ -169,6 +170,7 @@ impl<T> OwnedMap<T> {
 
     /// Sets the function that gets the value of each key that moves to another member, because a member
     /// has joined or this node drains. It is called once nobody uses the value, and must not block.
+    /// The key may have no [owner](OwnedMap::owner) at that moment.
     ///
     /// A value that may be outdated, as after a doubt, is dropped instead. A leave begins with a doubt,
     /// so drain first, and wait until the map [is empty](OwnedMap::is_empty). The map holds the function
@@ -188,7 +190,7 @@ impl<T> OwnedMap<T> {
     }
 
     /// The test for a load balancer: whether this node is serving, has its cluster's data, and knows
-    /// an [owner](OwnedMap::owner) for each key. With a required quorum, a voter must also vote.
+    /// a member that [takes keys](OwnedMap::owner). With a required quorum, a voter must also vote.
     ///
     /// Whatever starts hosts in order, restarts them or lists seeds must use
     /// [`Node::is_ready_with_data`](crate::Node::is_ready_with_data), or it waits for ever.

@@ -21,12 +21,12 @@ struct World {
     cluster: Cluster,
     /// Each value is the time of its load. A stalled node makes no access.
     maps: BTreeMap<&'static str, (OwnedMap<Instant>, bool)>,
-    /// When each node last held each key.
-    held: BTreeMap<(usize, &'static str), Instant>,
+    /// When each node last loaded each key, and last held it.
+    holders: BTreeMap<(usize, &'static str), (Instant, Instant)>,
     /// By key, owner and viewer: when the viewer's member list last gave the key to that owner.
     seen_as_owner: BTreeMap<(usize, &'static str, &'static str), Instant>,
-    /// By key and node: the values that were loaded up to this time have missed this other owner.
-    outdated: BTreeMap<(usize, &'static str), (Instant, &'static str)>,
+    /// The same as it was when the viewer last held the key itself.
+    overtaken: BTreeMap<(usize, &'static str, &'static str), Instant>,
     regained: usize,
 }
 
@@ -81,8 +81,8 @@ impl World {
         }
     }
 
-    /// Names a node that gets a key back with a value from before another owner, if there is one. A
-    /// value may miss the writes of a node whose view has differed ever since the load.
+    /// Names a node that gets a key back with a value from before another owner, if there is one.
+    /// Accepts an owner whose view has differed since the load, and who only held the key beside this node.
     async fn access_all(&mut self) -> Option<String> {
         let now = Instant::now();
         self.record_views(now);
@@ -91,20 +91,18 @@ impl World {
                 let value =
                     map.get_or_load(&key.to_string(), || ready(Ok::<_, Infallible>(now))).await;
                 let Ok(loaded) = value.map(|value| *value) else { continue };
-                let held = self.held.insert((key, name), now);
-                let is_back = held.is_some_and(|held| now - held > TICK * 2);
-                self.regained += usize::from(is_back);
-                if let Some(&(until, other)) = self.outdated.get(&(key, name))
-                    && is_back
-                    && loaded <= until
-                {
-                    let ages = [loaded, until].map(|time| now - time);
-                    return Some(format!("{name} has {key} from before {other}: {ages:?}"));
-                }
+                let before = self.holders.insert((key, name), (loaded, now));
+                let lost_at = before.map(|(_, held)| held).filter(|held| now - *held > TICK * 2);
+                self.regained += usize::from(lost_at.is_some());
                 for other in NAMES.into_iter().filter(|other| *other != name) {
                     if let Some(&seen) = self.seen_as_owner.get(&(key, other, name)) {
-                        let outdated = self.outdated.entry((key, other)).or_insert((seen, name));
-                        *outdated = (*outdated).max((seen, name));
+                        self.overtaken.insert((key, other, name), seen);
+                    }
+                    let Some(&(began, held)) = self.holders.get(&(key, other)) else { continue };
+                    let has_agreed = self.overtaken.get(&(key, name, other)) >= Some(&loaded);
+                    if loaded < began && lost_at.is_some_and(|at| held > at || has_agreed) {
+                        let ages = [loaded, began, held].map(|time| now - time);
+                        return Some(format!("{name} has {key} from before {other}: {ages:?}"));
                     }
                 }
             }
@@ -119,9 +117,9 @@ async fn random_history(seed: u64) -> usize {
     let mut world = World {
         cluster: Cluster::new(seed),
         maps: BTreeMap::new(),
-        held: BTreeMap::new(),
+        holders: BTreeMap::new(),
         seen_as_owner: BTreeMap::new(),
-        outdated: BTreeMap::new(),
+        overtaken: BTreeMap::new(),
         regained: 0,
     };
     for name in NAMES {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use headcount::Serving;
+use headcount::config::Detector;
 use headcount::ownership::{LoadError, OwnedMap, OwnedValue};
 use headcount::testing::Cluster;
 use tokio::task::JoinSet;
@@ -284,4 +285,23 @@ async fn the_keys_of_a_crashed_member_move_at_once_even_with_a_quorum() {
     cluster.kill("e").await;
     sleep(SECOND).await;
     assert!(map.owner(&key).is_some_and(|owner| owner.name() != "e"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_failure_delays_no_key_after_a_restart_or_with_a_longer_detection_time() {
+    let (mut cluster, [old, ..]) = maps_with_quorum(0).await;
+    let key = key_of(&old, "e");
+    cluster.freeze("e").await;
+    sleep(SECOND * 15).await;
+    cluster.kill("b").await;
+    let restarted = cluster.add("b", |builder| builder.voters(VOTERS)).await;
+    let new = restarted.watch_ownership(|_| true).require_quorum().into_map::<u64>();
+    cluster.until(|| restarted.quorum().is_majority()).await;
+    assert!(new.owner(&key).is_some());
+
+    restarted.set_parameters(Detector::Observers, SECOND * 30).await.unwrap();
+    sleep(SECOND * 2).await;
+    cluster.node("c").set_serving(Serving::Draining).await.unwrap();
+    sleep(SECOND).await;
+    assert!(old.owner(&key).is_some() && new.owner(&key).is_some());
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// The engine's time when the node starts: ten years. A time cannot be negative, and members send
 /// claims that are older than this process.
-const START: Time = Time::from_millis(10 * 365 * 24 * 60 * 60 * 1_000);
+pub(crate) const START: Time = Time::from_millis(10 * 365 * 24 * 60 * 60 * 1_000);
 
 /// Work that is due once a period may run this much earlier or later, so that it shares a wake-up
 /// with a ping.

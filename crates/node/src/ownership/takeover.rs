@@ -10,10 +10,13 @@ use std::sync::Arc;
 use headcount_state::{Serving, Status, Time};
 use headcount_swim::{Member, Members};
 
+use crate::base::clock::START;
 use crate::published::state::Published;
 
+#[derive(Default)]
 pub(super) struct Takeover {
-    began: Time,
+    /// Whether the node had no majority at the last update.
+    lacked_majority: bool,
     /// The members and the count of lapses when the node was last seen with a majority.
     last_majority: Option<(Members, u64)>,
     /// The failed members that keep their keys, each with the time at which it loses them.
@@ -21,10 +24,6 @@ pub(super) struct Takeover {
 }
 
 impl Takeover {
-    pub(super) fn new(now: Time) -> Takeover {
-        Takeover { began: now, last_majority: None, held: Vec::new() }
-    }
-
     /// Finds the failed members that keep their keys. Takes time proportional to the number of members.
     pub(super) fn update(
         &mut self,
@@ -32,14 +31,19 @@ impl Takeover {
         state: &Published,
         select: &dyn Fn(&Member) -> bool,
     ) {
-        if !state.has_majority_at(now) {
+        let lacked_majority = self.lacked_majority;
+        self.lacked_majority = !state.has_majority_at(now);
+        if self.lacked_majority {
             return self.held.clear();
         }
         let lease = state.report.parameters.detection_time;
         let lapses = state.lapses.no_majority;
         let before = self.last_majority.replace((state.members.clone(), lapses));
         // A node that has just started has not been in a minority, and must serve at once in a deploy.
-        let is_regained = before.as_ref().map_or(now > self.began + lease, |it| it.1 != lapses);
+        let is_regained = match &before {
+            Some((_, known)) => lacked_majority || *known != lapses,
+            None => lacked_majority && now > START + lease,
+        };
 
         let held = std::mem::take(&mut self.held);
         let end_of = |member: &Member| {

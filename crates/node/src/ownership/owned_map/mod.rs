@@ -86,7 +86,7 @@ impl OwnershipChanges {
     ///
     /// With a required quorum, the map takes the keys of a failed member one detection time after the
     /// verdict, or after this node has regained its quorum. Until then, the failed member's quorum lease
-    /// may still be valid. A proven crash causes no delay.
+    /// may still be valid. A verdict of fast crash detection causes no delay.
     pub fn into_map<T: Send + 'static>(mut self) -> OwnedMap<T> {
         self.delay_takeovers();
         let (readiness, runtime) = (self.readiness(), self.runtime().clone());

@@ -82,7 +82,7 @@ impl World {
     }
 
     /// Names a node that gets a key back with a value from before another owner, if there is one.
-    /// Accepts an owner whose view has differed since the load, and who only held the key beside this node.
+    /// A value may miss the writes of an owner whose view has differed ever since the load.
     async fn access_all(&mut self) -> Option<String> {
         let now = Instant::now();
         self.record_views(now);
@@ -92,15 +92,15 @@ impl World {
                     map.get_or_load(&key.to_string(), || ready(Ok::<_, Infallible>(now))).await;
                 let Ok(loaded) = value.map(|value| *value) else { continue };
                 let before = self.holders.insert((key, name), (loaded, now));
-                let lost_at = before.map(|(_, held)| held).filter(|held| now - *held > TICK * 2);
-                self.regained += usize::from(lost_at.is_some());
+                let is_back = before.is_some_and(|(_, held)| now - held > TICK * 2);
+                self.regained += usize::from(is_back);
                 for other in NAMES.into_iter().filter(|other| *other != name) {
                     if let Some(&seen) = self.seen_as_owner.get(&(key, other, name)) {
                         self.overtaken.insert((key, other, name), seen);
                     }
                     let Some(&(began, held)) = self.holders.get(&(key, other)) else { continue };
                     let has_agreed = self.overtaken.get(&(key, name, other)) >= Some(&loaded);
-                    if loaded < began && lost_at.is_some_and(|at| held > at || has_agreed) {
+                    if is_back && loaded < began && has_agreed {
                         let ages = [loaded, began, held].map(|time| now - time);
                         return Some(format!("{name} has {key} from before {other}: {ages:?}"));
                     }

@@ -1,0 +1,99 @@
+//! A host leaves its cluster, and starts again with the seed of another cluster of the same name.
+
+use std::time::Duration;
+
+use headcount::Node;
+use headcount::testing::Cluster;
+use tokio::time::{sleep, timeout};
+
+use crate::returns::{add, stop};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn live(node: &Node) -> Vec<String> {
+    node.members().live().map(|member| member.name().to_string()).collect()
+}
+
+/// The cluster of `old`, `peer` and `host`, whose seed is `old`, and the cluster of `new`. `host` has
+/// just left.
+async fn after_the_leave(random_seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(random_seed);
+    let seeds = [add(&mut cluster, "old", "old", &[]).await.address()];
+    add(&mut cluster, "new", "new", &[]).await;
+    for name in ["peer", "host"] {
+        add(&mut cluster, name, name, &seeds).await;
+    }
+    sleep(SECOND * 5).await;
+    stop(&mut cluster, "host").await;
+    cluster
+}
+
+async fn join_new_cluster(cluster: &mut Cluster) {
+    let seeds = [cluster.node("new").address()];
+    add(cluster, "host", "host", &seeds).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_host_does_not_merge_two_clusters_with_live_seeds() {
+    for random_seed in 0..4 {
+        let mut cluster = after_the_leave(random_seed).await;
+        join_new_cluster(&mut cluster).await;
+        sleep(SECOND * 400).await;
+        assert_eq!(live(cluster.node("new")), ["host", "new"]);
+        assert_eq!(live(cluster.node("old")), ["old", "peer"]);
+        assert!(cluster.node("host").stats().protocol.foreign_rejected > 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_host_does_not_merge_the_clusters_when_its_old_seed_restarts() {
+    for pause in [SECOND / 10, SECOND * 6] {
+        let mut cluster = after_the_leave(0).await;
+        join_new_cluster(&mut cluster).await;
+        sleep(pause).await;
+        stop(&mut cluster, "old").await;
+        sleep(SECOND * 3).await;
+        add(&mut cluster, "old", "old", &[]).await;
+        sleep(SECOND * 60).await;
+        assert_eq!(live(cluster.node("new")), ["host", "new"], "{pause:?}");
+        assert_eq!(live(cluster.node("old")), ["old", "peer"], "{pause:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_moved_host_is_not_taken_back_while_its_new_seed_is_slow() {
+    let mut cluster = after_the_leave(0).await;
+    cluster.freeze("new").await;
+    join_new_cluster(&mut cluster).await;
+    sleep(SECOND * 3 / 2).await;
+    cluster.thaw("new");
+    sleep(SECOND * 60).await;
+    assert_eq!(live(cluster.node("new")), ["host", "new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_whose_seed_is_silent_is_taken_back_within_3_seconds_with_its_local_worker() {
+    let mut cluster = after_the_leave(0).await;
+    let seeds = [cluster.node("old").address()];
+    stop(&mut cluster, "old").await;
+    cluster.cut(["old"], ["peer", "host"]);
+    let host = add(&mut cluster, "host", "host", &seeds).await;
+    let worker = add(&mut cluster, "worker", "worker", &[host.address()]).await;
+    timeout(SECOND * 3, cluster.until(|| worker.member("peer").is_some())).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_without_seeds_takes_back_each_restarted_host() {
+    let mut cluster = Cluster::new(0);
+    let first = add(&mut cluster, "a", "a", &[]).await.address();
+    for name in ["b", "c"] {
+        assert!(add(&mut cluster, name, name, &[]).await.join([first], SECOND).await.joined());
+    }
+    for name in ["c", "a", "b"] {
+        sleep(SECOND * 5).await;
+        stop(&mut cluster, name).await;
+        let node = add(&mut cluster, name, name, &[]).await;
+        sleep(SECOND).await;
+        assert_eq!(live(&node), ["a", "b", "c"]);
+    }
+}

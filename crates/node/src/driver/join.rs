@@ -47,6 +47,7 @@ impl<T: Transport> Driver<T> {
         self.watchers.notes.set_seeds(&resolved.configured, &self.engine, names);
         self.engine.set_seeds(resolved.all.clone());
         self.engine.set_configured_seeds(&resolved.configured);
+        self.presence.set_configured_seeds(&resolved.configured);
         if self.publisher.previous().presence.is_ready() {
             resolved.fresh.clear();
         }

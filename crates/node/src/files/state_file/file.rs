@@ -89,6 +89,7 @@ impl StateFile {
             Ok(mut saved) if saved.version == VERSION => {
                 if saved.name != fresh.name {
                     saved.inherited = true;
+                    saved.former_name = Name::new(&saved.name).ok();
                     let note = takeover_note.map(|note| format!("; {note}")).unwrap_or_default();
                     let (old, new) = (std::mem::replace(&mut saved.name, fresh.name), &saved.name);
                     // Not a `Problem`: the next write has the new name.
@@ -341,7 +342,12 @@ mod tests {
         assert!(read(&path, "other", "b").await.is_err());
         assert_eq!(
             read(&path, "c", "b").await,
-            Ok(Saved { name: "b".to_owned(), inherited: true, ..saved })
+            Ok(Saved {
+                name: "b".to_owned(),
+                inherited: true,
+                former_name: Name::new("a").ok(),
+                ..saved
+            })
         );
     }
 

@@ -68,11 +68,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use headcount_seal::KeyList;
-use headcount_state::{Instance, Life, MemberId, Status, Time};
+use headcount_state::{Instance, Life, MemberId, Name, Status, Time};
 use headcount_swim::{Engine, Stored, StoredFacts, StoredMember};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::presence::FormerName;
 use crate::presence::saved::SavedPeer;
 use crate::published::command::Command;
 use crate::published::state::Published;
@@ -150,6 +151,9 @@ pub(crate) struct Saved {
     /// Whether the file that this process started with was written in this cluster.
     #[serde(skip)]
     is_of_cluster: bool,
+    /// The name in the file that this process started with, if it was another member's.
+    #[serde(skip)]
+    former_name: Option<Name>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -212,6 +216,11 @@ impl Saved {
             has_own_name: self.generation > 0 && !self.inherited,
         };
         engine.restore(now, stored);
+    }
+
+    /// Call it before the first update, which raises the generation.
+    pub(crate) fn former_name(&self) -> Option<FormerName> {
+        self.former_name.clone().map(|name| FormerName::new(name, self.generation))
     }
 
     /// The peers of the last run.

@@ -85,6 +85,20 @@ fn doctor_says_how_to_run_alone_if_the_name_lists_only_other_hosts() {
 }
 
 #[test]
+fn a_note_speaks_of_the_dns_name_only_if_the_name_lists_the_node() {
+    check("a_note_speaks_of_the_dns_name_only_if_the_name_lists_the_node", |net, sockets| {
+        let [two, three] = net.hosts([("two", "10.99.0.2"), ("three", "10.99.0.3")]);
+        let seeds = ["--seed", "10.99.0.2", "--seed", "10.99.0.3"];
+        let b = start(&two, "b", sockets, &["10.99.0.1", "10.99.0.2"], &seeds);
+        let c = start(&three, "c", sockets, &["10.99.0.1"], &seeds);
+        for (host, agent, list) in [(&two, &b, "DNS name jobs.test"), (&three, &c, "seeds")] {
+            let remedy = format!("if it is certainly off, remove it from the {list}");
+            eventually(&remedy, || doctor(host, agent).contains(&remedy));
+        }
+    });
+}
+
+#[test]
 fn an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late() {
     check("an_agent_does_not_move_to_a_shared_address_that_its_name_lists_late", |net, sockets| {
         let [host] = net.hosts([("two", "10.99.0.2")]);

@@ -46,6 +46,8 @@ pub(crate) struct Check<'a> {
     /// The fingerprints of the present keys.
     pub(crate) keys: &'a [String],
     pub(crate) names: &'a SeedNames,
+    /// Those of the names that also list this node.
+    pub(crate) own_names: &'a SeedNames,
     pub(crate) is_self: &'a dyn Fn(SocketAddr) -> bool,
 }
 

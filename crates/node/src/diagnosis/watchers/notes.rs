@@ -74,10 +74,10 @@ impl NoteWatch {
     }
 
     pub(super) fn check(&mut self, engine: &mut Engine, check: &Check<'_>) {
-        let Check { now, names, .. } = *check;
+        let Check { now, own_names, .. } = *check;
         self.of_lost_seeds.set(self.on_lost_seeds(engine, check));
         let is_founder = engine.found() == Found::NewCluster;
-        let unheard = is_founder.then(|| self.on_unheard_seeds(engine, now, names));
+        let unheard = is_founder.then(|| self.on_unheard_seeds(engine, now, own_names));
         self.of_unheard_seeds.set(unheard.flatten());
 
         let is_stale = |keys: &Vec<String>| !keys.iter().any(|key| check.keys.contains(key));
@@ -116,7 +116,9 @@ impl NoteWatch {
         // The peers have this node as a seed, and this node has them to bring it back.
         let is_seed = self.seeds.iter().any(|seed| (check.is_self)(*seed));
         let has_peer = check.members.other_hosts().next().is_some();
-        (!(is_seed && has_peer)).then(|| notes::no_seed(&with_names(&lost, check.names)))
+        // For a lone node, a name that does not list it is just the name of another host.
+        let names = if has_peer { check.names } else { check.own_names };
+        (!(is_seed && has_peer)).then(|| notes::no_seed(&with_names(&lost, names)))
     }
 
     /// Unless this node has joined a running cluster, one may run behind a silent seed.

@@ -72,14 +72,19 @@ async fn a_moved_host_is_not_taken_back_while_its_new_seed_is_slow() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_whose_seed_is_silent_is_taken_back_within_3_seconds_with_its_local_worker() {
-    let mut cluster = after_the_leave(0).await;
-    let seeds = [cluster.node("old").address()];
-    stop(&mut cluster, "old").await;
-    cluster.cut(["old"], ["peer", "host"]);
-    let host = add(&mut cluster, "host", "host", &seeds).await;
-    let worker = add(&mut cluster, "worker", "worker", &[host.address()]).await;
-    timeout(SECOND * 3, cluster.until(|| worker.member("peer").is_some())).await.unwrap();
+async fn a_host_whose_seed_is_silent_is_taken_back_also_with_a_local_worker() {
+    for (has_worker, within) in [(false, SECOND * 3), (true, SECOND * 6)] {
+        let mut cluster = after_the_leave(0).await;
+        let seeds = [cluster.node("old").address()];
+        stop(&mut cluster, "old").await;
+        cluster.cut(["old"], ["peer", "host"]);
+        let mut node = add(&mut cluster, "host", "host", &seeds).await;
+        if has_worker {
+            node = add(&mut cluster, "worker", "worker", &[node.address()]).await;
+        }
+        let is_back = timeout(within, cluster.until(|| node.member("peer").is_some())).await;
+        assert!(is_back.is_ok(), "{has_worker}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

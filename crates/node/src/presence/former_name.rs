@@ -4,7 +4,7 @@
 //! the file may also come from a machine image, whose original must count as missing when it fails.
 
 use headcount_state::{Name, Time};
-use headcount_swim::Engine;
+use headcount_swim::{Electorate, Engine};
 
 /// A predecessor's failure is known within this many detection times of the first contact.
 const DETECTION_TIMES: u32 = 3;
@@ -26,10 +26,13 @@ impl FormerName {
         self.first_contact.get_or_insert(now);
     }
 
-    /// Whether the member has run beside this node, or has not failed in time.
-    pub(super) fn is_other_host(&self, now: Time, engine: &Engine) -> bool {
-        let time = engine.config().detection_time * DETECTION_TIMES;
+    /// Whether the member has run beside this node, has not failed in time, or is a named voter, whose
+    /// vote no other name has.
+    pub(super) fn is_not_replaced(&self, now: Time, engine: &Engine) -> bool {
+        let config = engine.config();
+        let time = config.detection_time * DETECTION_TIMES;
         self.first_contact.is_some_and(|contact| now > contact + time)
+            || matches!(&config.electorate, Electorate::Voters(names) if names.contains(&self.name))
             || engine.contacts().any(|(id, _)| id == self.name.id())
     }
 

@@ -82,3 +82,17 @@ async fn an_original_that_has_restarted_since_the_image_stays_missing() {
     sleep(SETTLE).await;
     assert_eq!(missing(cluster.node("a")), names(["c"]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_named_voter_stays_missing_if_its_successor_has_another_name() {
+    let (mut cluster, disk) = (Cluster::new(0), tempfile::tempdir().expect("a folder"));
+    for (name, volume) in [("a", "a"), ("b", "b"), ("c", "c"), ("new-c", "c")] {
+        if name != volume {
+            crash(&mut cluster, disk.path(), volume).await;
+        }
+        let file = disk.path().join(volume);
+        cluster.add(name, |builder| builder.voters(["a", "b", "c"]).state_file(file)).await;
+        sleep(SETTLE).await;
+    }
+    assert_eq!(missing(cluster.node("a")), names(["c"]));
+}

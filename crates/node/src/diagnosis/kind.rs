@@ -109,6 +109,7 @@ kinds! {
     notes {
         NoSeed => "no_seed",
         UnheardSeed => "unheard_seed",
+        FormerCluster => "former_cluster",
         StaleTicket => "stale_ticket",
         VoterLeft => "voter_left",
         DoubtfulFile => "doubtful_file",

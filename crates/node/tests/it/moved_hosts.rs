@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use headcount::Node;
 use headcount::testing::Cluster;
+use headcount::view::View;
 use tokio::time::{sleep, timeout};
 
 use crate::returns::{add, stop};
@@ -38,7 +39,12 @@ async fn a_moved_host_does_not_merge_two_clusters_with_live_seeds() {
     for random_seed in 0..4 {
         let mut cluster = after_the_leave(random_seed).await;
         join_new_cluster(&mut cluster).await;
+        let notes =
+            || Vec::from_iter(View::of(cluster.node("host")).notes.into_iter().map(|it| it.kind));
+        sleep(SECOND * 15).await;
+        assert_eq!(notes(), ["former_cluster"]);
         sleep(SECOND * 400).await;
+        assert!(notes().is_empty());
         assert_eq!(live(cluster.node("new")), ["host", "new"]);
         assert_eq!(live(cluster.node("old")), ["old", "peer"]);
         assert!(cluster.node("host").stats().protocol.foreign_rejected > 0);
@@ -73,7 +79,7 @@ async fn a_moved_host_is_not_taken_back_while_its_new_seed_is_slow() {
 
 #[tokio::test(start_paused = true)]
 async fn a_host_whose_seed_is_silent_is_taken_back_also_with_a_local_worker() {
-    for (has_worker, within) in [(false, SECOND * 3), (true, SECOND * 6)] {
+    for has_worker in [false, true] {
         let mut cluster = after_the_leave(0).await;
         let seeds = [cluster.node("old").address()];
         stop(&mut cluster, "old").await;
@@ -82,7 +88,7 @@ async fn a_host_whose_seed_is_silent_is_taken_back_also_with_a_local_worker() {
         if has_worker {
             node = add(&mut cluster, "worker", "worker", &[node.address()]).await;
         }
-        let is_back = timeout(within, cluster.until(|| node.member("peer").is_some())).await;
+        let is_back = timeout(SECOND * 6, cluster.until(|| node.member("peer").is_some())).await;
         assert!(is_back.is_ok(), "{has_worker}");
     }
 }

@@ -9,7 +9,11 @@
 //! - It also does so until its seeds are looked up, and then briefly while one of them has not failed.
 //!   - Why: The former cluster's ping can arrive before the seed's answer.
 //!   - Test: `a_moved_host_is_not_taken_back_while_its_new_seed_is_slow`.
+//!
+//! Seeds that list only each other and restart together look like moved hosts. Only an operator knows
+//! the difference, so the node reports who keeps looking for it.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use headcount_state::Time;
@@ -20,6 +24,17 @@ use crate::shared::context::Context;
 
 /// After the first lookup, the seeds have this long to answer.
 const SEED_ANSWER_TIME: Duration = Duration::from_secs(2);
+
+/// A process is reported once its cluster has looked for this long, and until that long after the end.
+const SEARCH_TIME: Duration = Duration::from_secs(10);
+
+/// The ignored pings of one search.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Search {
+    first_sender: SocketAddr,
+    first: Time,
+    latest: Time,
+}
 
 impl Reconnect {
     pub(crate) fn await_lookup(&mut self) {
@@ -32,8 +47,9 @@ impl Reconnect {
 
     /// Whether a datagram must be ignored, because a former cluster of this host may have sent it.
     pub(crate) fn is_from_former_cluster(
-        &self,
+        &mut self,
         cx: &Context<'_>,
+        from: SocketAddr,
         datagram: &DatagramMessage,
     ) -> bool {
         let sender = datagram.heartbeat.sender;
@@ -41,10 +57,27 @@ impl Reconnect {
             let claim = cx.table.latest_claim(sender.id);
             claim.is_some_and(|claim| Target::of(sender.id, claim.life()) == sender)
         };
-        matches!(datagram.body, Body::Ping { target: None, .. })
+        let is_ignored = matches!(datagram.body, Body::Ping { target: None, .. })
             && datagram.updates.is_empty()
             && !is_known()
-            && self.relies_on_seeds(cx)
+            && self.relies_on_seeds(cx);
+        // A process that waits for a member's name pings in the same way, and has its own report.
+        if is_ignored && !cx.peers.contains(sender.id) {
+            let new = Search { first_sender: from, first: cx.now, latest: cx.now };
+            let search = self.current_search(cx.now).unwrap_or(new);
+            self.search = Some(Search { latest: cx.now, ..search });
+        }
+        is_ignored
+    }
+
+    /// The address of an unknown process whose cluster keeps looking for this host.
+    pub(crate) fn ignored_seeker(&self, now: Time) -> Option<SocketAddr> {
+        let lasting = self.current_search(now).filter(|it| it.latest >= it.first + SEARCH_TIME);
+        lasting.map(|search| search.first_sender)
+    }
+
+    fn current_search(&self, now: Time) -> Option<Search> {
+        self.search.filter(|search| now < search.latest + SEARCH_TIME)
     }
 
     fn relies_on_seeds(&self, cx: &Context<'_>) -> bool {

@@ -14,8 +14,14 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && cp target/release/headcount /headcount \
     && python3 deploy/notices.py >THIRD-PARTY-NOTICES
 
+# The runtime image has no mkdir, so its empty directory comes from here.
+FROM scratch AS empty
+WORKDIR /empty
+
 # Has the C library, and neither a shell nor a package manager. Its user has the id 65532.
 FROM gcr.io/distroless/cc-debian13:nonroot AS runtime
+# For --state. A new Docker volume at this path gets the directory's owner, so the agent can write to it.
+COPY --from=empty --chown=65532:65532 /empty /var/lib/headcount
 # Gossip; health, readiness and metrics, with --observe [::]:7948.
 EXPOSE 7946/tcp 7946/udp 7948/tcp
 ENTRYPOINT ["/usr/local/bin/headcount"]

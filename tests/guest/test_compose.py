@@ -35,9 +35,23 @@ def agents(guest):
 
 
 def members(guest, process):
-    """The status of each member in the view of an agent. `docker exec` would take seconds under emulation."""
-    view = json.loads(guest.run(f"nsenter --net --target {process} headcount members --all --json"))
+    """The status of each member in the view of an agent."""
+    view = json.loads(ask(guest, process, "members --all --json"))
     return {member["name"]: member["status"] for member in view["members"]}
+
+
+def ask(guest, process, arguments):
+    """Runs a command of the CLI against an agent. `docker exec` would take seconds under emulation."""
+    return guest.run(f"nsenter --net --target {process} headcount {arguments}")
+
+
+def write_to_map(guest, key):
+    ask(guest, min(agents(guest).values()), f"state set --map settings {key} kept")
+
+
+def assert_map_has(guest, key):
+    for process in agents(guest).values():
+        assert ask(guest, process, f"state get --map settings {key}") == "kept"
 
 
 def wait_for_cluster(guest, size):
@@ -90,4 +104,43 @@ def test_the_agents_return_after_a_restart_of_the_daemon(guest, started):
     wait_for_cluster(guest, 3)
     after = agents(guest)
     assert after.keys() == before.keys() and not set(after.values()) & set(before.values())
+
+
+def test_the_maps_survive_an_up_that_replaces_all_agents(guest, started):
+    for key in ("first-up", "second-up"):
+        write_to_map(guest, key)
+        before = agents(guest)
+        guest.run(f"{WITH_TICKET}{COMPOSE} up --detach --force-recreate headcount")
+        wait_for_cluster(guest, 3)
+        assert not agents(guest).keys() & before.keys()
+        assert_map_has(guest, key)
+        for process in agents(guest).values():
+            eventually(lambda process=process: "3 of 3" in ask(guest, process, "health"))
+    assert_map_has(guest, "first-up")
+
+
+def test_the_maps_survive_a_stop(guest, started):
+    for key, start in (("first-stop", "start"), ("second-stop", "up --detach")):
+        write_to_map(guest, key)
+        guest.run(f"cd repository; {COMPOSE} stop headcount")
+        assert guest.run("docker ps --quiet --filter name=headcount") == ""
+        guest.run(f"{WITH_TICKET}{COMPOSE} {start} headcount")
+        wait_for_cluster(guest, 3)
+        assert_map_has(guest, key)
+
+
+def test_down_loses_the_maps(guest, started):
+    write_to_map(guest, "before-down")
     assert guest.run(f"cd repository; {COMPOSE} down >/dev/null 2>&1; docker ps --all --quiet") == ""
+    guest.run(f"{WITH_TICKET}{COMPOSE} up --detach headcount")
+    wait_for_cluster(guest, 3)
+    write_to_map(guest, "after-down")
+    listed = ask(guest, min(agents(guest).values()), "state list --map settings")
+    assert "after-down" in listed and "before-down" not in listed
+
+
+def test_down_with_volumes_deletes_the_saved_maps(guest, started):
+    volumes = guest.run("docker inspect --format '{{range .Mounts}}{{.Name}}{{end}}' $(docker ps -qf name=headcount)")
+    assert len(set(volumes.split())) == 3
+    guest.run(f"cd repository; {COMPOSE} down --volumes")
+    assert not set(volumes.split()) & set(guest.run("docker volume ls --quiet").split())

@@ -43,7 +43,7 @@ cmp "$binary" tarball/headcount
 diff --recursive "$root/deploy/systemd" tarball/deploy/systemd
 diff --recursive "$root/deploy/haproxy" tarball/deploy/haproxy
 for file in LICENSE-{APACHE,MIT} man/headcount.1 completions/headcount deploy/docker/Dockerfile \
-    deploy/kubernetes/kustomization.yaml; do
+    deploy/kubernetes/kustomization.yaml deploy/kubernetes-persistent/{kustomization,volume}.yaml; do
     test -s "tarball/$file"
 done
 cmp "$root/README.md" tarball/README.md

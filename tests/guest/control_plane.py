@@ -10,6 +10,8 @@ from machines import CACHE, TIMEOUT_S, WORK, Process, eventually, shell
 BIN = CACHE / "kubernetes/bin"
 # Makes `kubectl` work in a script.
 KUBECTL = f'kubectl() {{ {BIN}/kubectl --kubeconfig {WORK}/kubeconfig --cache-dir {WORK}/cache "$@"; }}\n'
+# The guest's directory for persistent volumes.
+VOLUMES = "/srv/volumes"
 
 # Caches answers for 30 s, also "no such name", as most clusters do. Forwards nothing.
 COREFILE = """.:53 {
@@ -81,6 +83,33 @@ def start_servers():
     Process("scheduler", BIN / "kube-scheduler", *common)
     (WORK / "Corefile").write_text(COREFILE)
     Process("coredns", BIN / "coredns", "-conf", "Corefile")
+
+
+def add_volumes(guest, count):
+    """Creates a default storage class with volumes that only root can write, like newly formatted disks."""
+    default = {"storageclass.kubernetes.io/is-default-class": "true"}
+    storage_class = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": "local", "annotations": default},
+        "provisioner": "kubernetes.io/no-provisioner",
+    }
+    items = [storage_class]
+    on_guest = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["guest"]}]}
+    for number in range(count):
+        path = f"{VOLUMES}/{number}"
+        guest.run(f"install -d -m 755 {path}")
+        spec = {
+            "storageClassName": "local",
+            "capacity": {"storage": "1Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            # The kubelet would not apply fsGroup to a hostPath volume.
+            "local": {"path": path},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [on_guest]}},
+        }
+        metadata = {"name": f"local-{number}"}
+        items.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+    kubectl("create -f -", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}).encode())
 
 
 def start(guest):

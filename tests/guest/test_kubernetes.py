@@ -1,11 +1,11 @@
-"""The kustomization and the sidecar on a real kubelet."""
+"""The overlay, its base and the sidecar on a real kubelet."""
 
 import json
 
 import control_plane
 import images
 import pytest
-from control_plane import KUBECTL, kubectl
+from control_plane import KUBECTL, VOLUMES, kubectl
 from machines import RELEASE, TIMEOUT_S, WORK, Peer, Process, eventually, shell
 from manual import blocks
 
@@ -34,6 +34,7 @@ def applied(guest):
     images.load_busybox(guest)
     guest.run(f"cd release\n{DOCKER}{IMAGE}{BUILD}docker push {images.BUSYBOX}")
     control_plane.start(guest)
+    control_plane.add_volumes(guest, len(PODS))
     state = '{.metadata.name},{.status.podIP},{.status.containerStatuses[0].state.waiting.reason}{"\\n"}'
     Process("pods", "bash", "-c", f"{KUBECTL}kubectl get pods --watch -o jsonpath='{state}'")
     return shell(KUBECTL + DOCKER_RUN + IMAGE + APPLY, cwd=RELEASE)
@@ -54,6 +55,14 @@ def addresses(peer):
 
 def wait_for_rollout(name):
     kubectl(f"rollout status {name} --timeout={TIMEOUT_S - 10}s")
+
+
+def scale(replicas):
+    kubectl(f"scale statefulset headcount --replicas={replicas}")
+    if replicas == 0:
+        eventually(lambda: kubectl("get pods -l headcount=member -o name") == "")
+    else:
+        wait_for_rollout("statefulset/headcount")
 
 
 def test_a_cold_start_does_not_wait_for_the_cache_of_the_name_server(applied, peer):
@@ -129,10 +138,51 @@ def test_an_application_of_another_user_keeps_its_session_in_the_sidecar(peer):
     kubectl("delete deployment billing")
 
 
-def test_the_cluster_forms_again_after_scaling_to_zero(applied):
-    kubectl("scale statefulset headcount --replicas=0")
-    eventually(lambda: kubectl("get pods -l headcount=member -o name") == "")
-    kubectl("scale statefulset headcount --replicas=3")
-    wait_for_rollout("statefulset/headcount")
+def test_the_sidecar_adds_45_seconds_to_the_grace_period_in_one_rollout(applied):
+    def seconds_and_revisions():
+        fields = "{.spec.template.spec.terminationGracePeriodSeconds} {.metadata.generation}"
+        return tuple(map(int, kubectl(f"get deployment slow -o 'jsonpath={fields}'").split()))
+
+    def add_sidecar():
+        shell(KUBECTL + IMAGE + ADD_SIDECAR.replace("orders", "slow"), cwd=RELEASE)
+
+    kubectl(f"create deployment slow --replicas=0 --image={images.BUSYBOX}")
+    add_sidecar()
+    assert seconds_and_revisions() == (75, 2)
+    grace_period = {"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 600}}}}
+    kubectl(f"patch deployment slow --patch '{json.dumps(grace_period)}'")
+    add_sidecar()
+    assert seconds_and_revisions() == (645, 4)
+    add_sidecar()
+    assert seconds_and_revisions() == (690, 5)
+    kubectl("patch deployment slow --patch-file deploy/kubernetes/sidecar.yaml", cwd=RELEASE)
+    assert seconds_and_revisions() == (690, 5)
+    kubectl("delete deployment slow")
+
+
+def test_the_cluster_forms_again_with_its_maps_after_scaling_to_zero(guest, applied):
+    kubectl("exec headcount-0 -- headcount state set --map settings three kept")
+    scale(0)
+    scale(3)
     for pod in PODS:
         eventually(lambda pod=pod: kubectl(f"exec {pod} -- headcount wait --members 3 --timeout 20s"))
+        assert kubectl(f"exec {pod} -- headcount state get --map settings three") == "kept"
+    assert guest.run(f"stat --format=%a {VOLUMES}/*/state.maps").split() == ["600"] * 3
+
+
+def test_one_pod_has_the_maps_after_scaling_to_zero(applied):
+    kubectl("exec headcount-0 -- headcount state set --map settings one kept")
+    scale(0)
+    scale(1)
+    for key in ("three", "one"):
+        assert kubectl(f"exec headcount-0 -- headcount state get --map settings {key}") == "kept"
+
+
+def test_the_base_runs_without_volumes_and_cannot_get_the_overlay(applied):
+    kubectl("delete statefulset headcount --cascade=foreground")
+    kubectl("apply -k deploy/kubernetes", cwd=RELEASE)
+    wait_for_rollout("statefulset/headcount")
+    eventually(lambda: kubectl("exec headcount-0 -- headcount wait --members 3 --timeout 20s"))
+    assert kubectl("exec headcount-0 -- headcount state list --map settings").count("kept") == 0
+    assert "Forbidden" in kubectl("apply -k deploy/kubernetes-persistent", cwd=RELEASE, fails=True)
+    kubectl("apply -k deploy/kubernetes", cwd=RELEASE)

@@ -28,6 +28,13 @@ fn the_manifests_match_the_schemas_of_kubernetes() {
 }
 
 #[test]
+fn the_sidecar_patch_keeps_the_grace_period_of_the_application() {
+    let Some(sidecar) = documents("sidecar.yaml") else { return };
+    let pod = sidecar[0]["spec"]["template"]["spec"].as_object().expect("a pod");
+    assert_eq!(pod.get("terminationGracePeriodSeconds"), None);
+}
+
+#[test]
 fn the_sidecar_fits_into_a_deployment() {
     let Some(sidecar) = documents("sidecar.yaml") else { return };
     let template = &sidecar[0]["spec"]["template"];

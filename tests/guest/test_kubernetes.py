@@ -166,7 +166,7 @@ def test_the_cluster_forms_again_with_its_maps_after_scaling_to_zero(guest, appl
     scale(3)
     for pod in PODS:
         eventually(lambda pod=pod: kubectl(f"exec {pod} -- headcount wait --members 3 --timeout 20s"))
-        assert kubectl(f"exec {pod} -- headcount state get --map settings three") == "kept"
+        assert kubectl(f"exec {pod} -c headcount -- headcount state get --map settings three") == "kept"
     assert guest.run(f"stat --format=%a {VOLUMES}/*/state.maps").split() == ["600"] * 3
 
 
@@ -175,7 +175,7 @@ def test_one_pod_has_the_maps_after_scaling_to_zero(applied):
     scale(0)
     scale(1)
     for key in ("three", "one"):
-        assert kubectl(f"exec headcount-0 -- headcount state get --map settings {key}") == "kept"
+        assert kubectl(f"exec headcount-0 -c headcount -- headcount state get --map settings {key}") == "kept"
 
 
 def test_the_base_runs_without_volumes_and_cannot_get_the_overlay(applied):

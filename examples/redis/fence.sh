@@ -1,11 +1,16 @@
 #!/bin/sh
 # --fence: kills the Redis that listens at this host's address. It must run as root, or as the user of Redis.
+#
+# It also kills a Redis that is saving before its exit, because Redis serves clients again if that save fails.
 host=${REDIS_HOST:-127.0.0.1}
 port=${REDIS_PORT:-6379}
-listeners() { ss -Hltnp sport = ":$port" "$@"; }
+case $host in
+    *:*) address="[$host]" ;;
+    *) address=$host ;;
+esac
+# The fence has a tenth of the lease, and each run of ss reads the open files of all processes.
 processes=$(
-    # A socket that listens on all addresses matches no filter for one of them.
-    { listeners src "$host"; listeners | grep -E " (0\.0\.0\.0|\*|\[::\]):$port "; } |
+    ss -Hltnp "sport = :$port and ( src $address or src 0.0.0.0 or src [::] )" |
         grep -o 'pid=[0-9]*' | cut -d= -f2 | sort -u
 )
 if [ -n "$processes" ]; then

@@ -37,10 +37,16 @@ class Headcount(Hosts):
         (self.all[0].folder.parent / "keys").write_bytes(keys)
         for host in self.all:
             self.start_host(host)
+        first_primary = self.all[-1]
+        with Redis(first_primary.name, first_primary.redis, 5) as redis:
+            redis.call("CONFIG", "SET", "replica-priority", 100)
 
     def start_host(self, host):
         # Nobody listens there. So Redis accepts no writes until it is promoted.
-        host.start_redis("replicaof 127.0.0.1 1")
+        # CONFIG REWRITE on a primary would delete this line from redis.conf, but does not change an included file.
+        included = host.folder / "replica.conf"
+        included.write_text("replicaof 127.0.0.1 1\n")
+        host.start_redis(f"include {included}", "replica-priority 0")
         voters = [word for voter in self.all for word in ("--voter", voter.name)]
         host.start(
             self.program, "agent", "--key-file", host.folder.parent / "keys", "--name", host.name,

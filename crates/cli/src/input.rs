@@ -43,6 +43,17 @@ pub fn duration(text: &str) -> Result<Duration, String> {
         .map_err(|error| format!("{error}; write a number with its unit, for example 200ms or 5s"))
 }
 
+/// Parses the lifetime of a shared map. `for_ever` says how to ask for a map without one.
+pub(crate) fn lifetime(text: &str, for_ever: &str) -> Result<Duration, String> {
+    match duration(text) {
+        Ok(lifetime) if !lifetime.is_zero() => Ok(lifetime),
+        Err(problem) if text::clean(text) != "0" => Err(problem),
+        _ => Err(format!(
+            "would keep no entry; use 1s or more, or {for_ever} to keep entries for ever"
+        )),
+    }
+}
+
 /// Parses a moment: `2026-12-21T08:30:00Z`, or Unix milliseconds.
 pub fn time(text: &str) -> Result<SystemTime, String> {
     let unix_ms = text.parse().ok().map(Duration::from_millis);

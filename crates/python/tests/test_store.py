@@ -152,3 +152,9 @@ async def test_a_new_node_is_ready_with_the_data_and_gets_no_old_message(observe
     with headcount.blocking.Node(cluster="test", seeds=[observer.address]) as blocking:
         blocking.ready_with_data(timeout=60)
         assert blocking.store.map("flags")["dark"] == b"on"
+
+
+async def test_a_lifetime_of_zero_is_refused(start):
+    node = await start("a")
+    with pytest.raises(headcount.ConfigError, match="would keep no entry"):
+        node.store.map("m", lifetime=0)

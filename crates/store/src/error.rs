@@ -10,6 +10,17 @@ pub enum Error {
     /// The key contains a control character.
     #[error("the key has a control character; use printable text")]
     Control,
+    /// The name of a shared map is empty or too long. Contains the name's length in bytes.
+    #[error("the name of the map has {0} bytes; use 1 to {max}", max = Limits::KEY_BYTES)]
+    MapName(usize),
+    /// The name of a shared map contains a control character.
+    #[error("the name of the map has a control character; use printable text")]
+    MapControl,
+    /// The lifetime of a shared map is zero.
+    #[error(
+        "the map has a lifetime of zero; use 1 s or more, or no lifetime to keep entries for ever"
+    )]
+    ZeroLifetime,
     /// The value is too long.
     #[error(
         "the value of {key} has {bytes} bytes, and at most {max} are allowed; split it, or share a reference to it"

@@ -48,16 +48,20 @@ impl Source {
             }
             Source::Node(node) => node,
         };
-        let (Outcome::Maps { maps, doubt }, _) = node.read(&Command::Maps).await? else {
-            return Err(node.unexpected());
-        };
-        node.note_doubt(doubt, requires_data)?;
-        let summary = |(MapId { name, lifetime }, entries)| MapSummary {
-            map: name,
-            lifetime_s: lifetime.map(|lifetime| lifetime.as_secs()),
-            entries,
-        };
-        Ok(maps.into_iter().map(summary).collect())
+        let (maps, doubt) = node.maps().await?;
+        node.note_doubt(doubt, requires_data).map(|()| maps)
+    }
+
+    /// As [`Source::maps`], without a warning if the answer may be incomplete.
+    pub(crate) async fn known_maps(&self) -> Result<Vec<MapSummary>, Failure> {
+        match self {
+            Source::Agent(agent) => {
+                let body =
+                    agent.exchange(Method::GET, "/v1/maps", Bytes::new(), READ_DEADLINE).await?;
+                serde_json::from_slice(&body).map_err(|error| Failure::input("/v1/maps", error))
+            }
+            Source::Node(node) => Ok(node.maps().await?.0),
+        }
     }
 
     /// Passes the keys of one moment to `sink`, on another thread.
@@ -233,6 +237,19 @@ impl Agent {
 }
 
 impl NodeClient {
+    /// The maps, and why they may be incomplete.
+    async fn maps(&self) -> Result<(Vec<MapSummary>, Option<String>), Failure> {
+        let (Outcome::Maps { maps, doubt }, _) = self.read(&Command::Maps).await? else {
+            return Err(self.unexpected());
+        };
+        let summary = |(MapId { name, lifetime }, entries)| MapSummary {
+            map: name,
+            lifetime_s: lifetime.map(|lifetime| lifetime.as_secs()),
+            entries,
+        };
+        Ok((maps.into_iter().map(summary).collect(), doubt))
+    }
+
     async fn read(&self, command: &Command) -> Result<(Outcome, Pages), Failure> {
         self.operate(command, Vec::new(), READ_DEADLINE).await
     }

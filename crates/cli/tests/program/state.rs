@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use headcount_tests::{Agent, eventually, headcount};
+use headcount_tests::{Agent, assert_refused, eventually, headcount};
 use serde_json::{Value, json};
 
 use crate::events::Reader;
@@ -351,4 +351,44 @@ fn an_import_writes_nothing_if_an_entry_or_the_total_size_is_wrong() {
         assert!(refused.code == Some(2) && refused.stderr.contains(hint), "{}", refused.stderr);
     }
     assert_eq!(a.get("/v1/maps"), json!([]));
+}
+
+#[test]
+fn a_command_without_the_lifetime_is_refused_while_only_a_namesake_has_entries() {
+    let a = Agent::start("a", &[]);
+    let line = |line: &'static str| Vec::from_iter(line.split(' '));
+    let has_note = || a.get("/v1/health")["notes"].to_string().contains("different lifetimes");
+    run(&a, &line("set disk ops --map silences --lifetime 5d"));
+    for command in
+        ["delete disk", "get disk", "set fan x", "list", "list --json", "watch", "import"]
+    {
+        let arguments = [line("state"), line(command), line("--map silences --agent")].concat();
+        let advice = ["--lifetime 5days", "--lifetime forever"];
+        assert_refused(&[&arguments[..], &[&a.http]].concat(), &advice);
+    }
+    assert_eq!(run(&a, &line("get disk --map silences --lifetime 5days")), "ops");
+    assert!(!has_note());
+
+    run(&a, &line("set fan x --map silences --lifetime forever"));
+    assert_eq!(run(&a, &line("get fan --map silences")), "x");
+    assert!(run(&a, &["maps"]).contains("forever"));
+    eventually("the namesakes are noted", has_note);
+    run(&a, &line("delete fan --map silences"));
+    eventually("the note ends", || !has_note());
+}
+
+#[test]
+fn a_lifetime_of_zero_and_a_long_map_name_are_refused_with_their_cause() {
+    let a = Agent::start("a", &[]);
+    let long = "m".repeat(256);
+    for (map, lifetime, cause) in [
+        ("m", "0s", "would keep no entry"),
+        ("m", "0", "would keep no entry"),
+        (&long, "1s", "the name of the map has 256 bytes"),
+    ] {
+        let scope = ["--map", map, "--lifetime", lifetime, "--agent", &a.http];
+        assert_refused(&[&["state", "set", "k", "v"], &scope[..]].concat(), &[cause]);
+        let (status, body) = a.send("PUT", &format!("/v1/maps/{map}/k?lifetime={lifetime}"), "v");
+        assert!(status == 400 && body.contains(cause), "{status} {body}");
+    }
 }

@@ -114,5 +114,6 @@ kinds! {
         VoterLeft => "voter_left",
         DoubtfulFile => "doubtful_file",
         MapsSetAside => "maps_set_aside",
+        NamesakeMaps => "namesake_maps",
     }
 }

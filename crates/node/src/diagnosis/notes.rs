@@ -59,6 +59,15 @@ pub(crate) fn former_cluster(address: SocketAddr) -> Problem {
     ProblemKind::FormerCluster.public(message, remedy)
 }
 
+/// Names no map, because not every reader of a note may read the store.
+pub(crate) fn namesake_maps() -> Problem {
+    ProblemKind::NamesakeMaps.public(
+        "two shared maps have the same name and different lifetimes, so the readers of one miss the entries of \
+         the other",
+        "find them with `headcount state maps`, and let all writers pass the same lifetime",
+    )
+}
+
 pub(crate) fn stale_ticket() -> Problem {
     ProblemKind::StaleTicket.public(
         "the ticket with which this node started has no key of its key file, so a host that is set up from that \

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::diagnosis::{Problem, ProblemKind};
 use crate::published::Shared;
 use crate::published::events::Events;
+use crate::store::namesakes::Namesakes;
 use crate::store::{Store, behind};
 
 /// The timer when nothing is due. A timer cannot wait for ever.
@@ -47,6 +48,7 @@ impl StoreTask {
     pub(crate) async fn run(mut self) {
         let maps = self.shared.problems.reporter();
         let lagging = self.shared.problems.reporter();
+        let mut namesakes = Namesakes::new(self.shared.problems.reporter());
         let mut pause = CHECK_INTERVAL;
         let mut ready_since = None;
         let mut catching_up_since = None;
@@ -106,6 +108,7 @@ impl StoreTask {
             });
             self.send();
             maps.set(self.full_maps());
+            let has_unchecked_maps = namesakes.check(&self.store);
 
             let lag = self.store.lock().lag(now);
             let has_caught_up = self.store.lock().has_caught_up();
@@ -129,8 +132,8 @@ impl StoreTask {
             let progress = self.store.downloads().progress();
             let is_fetching = progress.is_some() || !self.requests.is_empty();
             let may_lack_keys = !has_caught_up || self.store.is_provisional();
-            pause =
-                if lag.is_some() || may_lack_keys || is_fetching { CHECK_INTERVAL } else { IDLE };
+            let needs_check = lag.is_some() || may_lack_keys || is_fetching || has_unchecked_maps;
+            pause = if needs_check { CHECK_INTERVAL } else { IDLE };
             lagging.set(behind::problem(&self.name, lag, progress, catching_up));
 
             // First, so that no change falls between the two.

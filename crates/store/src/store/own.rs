@@ -31,6 +31,15 @@ impl Limits {
         if bytes > max { Err(Error::Value { key: key.to_owned(), bytes, max }) } else { Ok(()) }
     }
 
+    /// Validates the name of a shared map.
+    #[doc(hidden)]
+    pub fn check_map_name(&self, name: &str) -> Result<(), Error> {
+        self.check(name, None).map_err(|error| match error {
+            Error::Key(bytes) => Error::MapName(bytes),
+            _ => Error::MapControl,
+        })
+    }
+
     /// What an entry of a shared map counts towards [`Limits::shared_bytes`].
     #[doc(hidden)]
     pub fn entry_bytes(map: &str, key: &str, value: Option<&Bytes>) -> usize {

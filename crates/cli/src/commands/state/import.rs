@@ -5,7 +5,6 @@ use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use headcount::internal::operation::MapId;
 use headcount::internal::text;
 use headcount::store::Limits;
 use hyper::body::Bytes;
@@ -70,9 +69,10 @@ impl Sink<KeyValue> for Entries {
 }
 
 pub(super) async fn run(Args { source, scope, file }: Args) -> Result<(), Failure> {
-    let map = MapId { name: scope.map.unwrap_or_default(), lifetime: scope.lifetime };
+    let map = scope.map().ok_or_else(|| Failure::input("--map", "name the map to write to"))?;
     let input = (file.as_os_str() == "-").then(|| source.standard_input()).transpose()?;
     let source = source.open().await?;
+    scope.refuse_namesakes(&source).await?;
     let entries = source.list(Some(&map), "", true, read(input, &file, map.name.clone())?).await?;
     let first = source.import(&map, Vec::new()).await?;
 

@@ -2,18 +2,18 @@
 //! writes.
 
 mod import;
+mod scope;
 
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use headcount::internal::operation::MapId;
 use headcount::store::Limits;
-use humantime::format_duration;
 use hyper::body::Bytes;
 
+use self::scope::{Scope, lifetime_text};
 use crate::api::state::{KeyChange, KeyValue, MapSummary};
 use crate::client::list::Sink;
-use crate::client::source::SourceArgs;
+use crate::client::source::{Source, SourceArgs};
 use crate::client::store::lifetime_parameter;
 use crate::client::stream::follow;
 use crate::client::{Agent, escape};
@@ -50,19 +50,6 @@ pub(crate) enum Command {
     /// Checks all entries and their total size first. Deletes nothing, and restarts the lifetime of
     /// each entry. Exits with 0 only when all entries can survive a crash of the agent or node.
     Import(import::Args),
-}
-
-/// Whose keys a command is about.
-#[derive(clap::Args)]
-struct Scope {
-    /// A shared map, which any member writes, instead of the members' keys
-    #[arg(long, value_name = "NAME", value_parser = map_name)]
-    map: Option<String>,
-
-    /// How long keys of the map live after their last write. Default: for ever. Maps with different
-    /// lifetimes are different maps
-    #[arg(long, value_name = "DURATION", requires = "map", value_parser = input::duration)]
-    lifetime: Option<Duration>,
 }
 
 #[derive(clap::Args)]
@@ -178,8 +165,12 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
         Command::Maps(args) => maps(&args).await,
         Command::Watch(args) => watch(&args.agent, &args.list).await,
         Command::Get(GetArgs { source, scope, key, member }) => {
-            let value = source.open().await?.value(scope.map().as_ref(), member, &key).await?;
-            std::io::stdout().write_all(&value).map_err(Failure::from)
+            let source = source.open().await?;
+            let value = source.value(scope.map().as_ref(), member, &key).await;
+            if matches!(value, Err(Failure::Input(_))) {
+                scope.refuse_namesakes(&source).await?;
+            }
+            std::io::stdout().write_all(&value?).map_err(Failure::from)
         }
         Command::Set(SetArgs { source, scope, key, value, duration }) => {
             let mut bytes = value.into_bytes();
@@ -204,18 +195,6 @@ pub(crate) async fn run(command: Command) -> Result<(), Failure> {
     }
 }
 
-fn map_name(name: &str) -> Result<String, String> {
-    let checked = Limits::default().check(name, None);
-    checked.map_err(|error| format!("a map is named as a key is, and {error}"))?;
-    Ok(name.to_owned())
-}
-
-impl Scope {
-    fn map(&self) -> Option<MapId> {
-        self.map.clone().map(|name| MapId { name, lifetime: self.lifetime })
-    }
-}
-
 async fn write(
     source: &SourceArgs,
     scope: &Scope,
@@ -224,6 +203,7 @@ async fn write(
     duration: Option<Duration>,
 ) -> Result<(), Failure> {
     let source = source.open().await?;
+    scope.refuse_namesakes(&source).await?;
     match scope.map() {
         Some(map) => source.write_entry(&map, key, value).await,
         None => source.write_own_key(key, value, duration).await,
@@ -287,6 +267,7 @@ async fn list(SnapshotArgs { source, list: args, complete }: &SnapshotArgs) -> R
         listing.print_block()?;
         return output::raw(if args.json { "\n]\n" } else { "" });
     }
+    args.scope.refuse_namesakes(&source).await?;
     match &args.scope.map {
         _ if args.json => output::line("[]"),
         Some(map) => output::line(&format!(
@@ -306,15 +287,13 @@ async fn maps(args: &MapsArgs) -> Result<(), Failure> {
         return output::line("no shared map has entries");
     }
     let rows = maps.into_iter().map(|MapSummary { map, lifetime_s, entries }| {
-        // As --lifetime takes it.
-        let lifetime = lifetime_s.map(|lifetime| format_duration(Duration::from_secs(lifetime)));
-        let lifetime = lifetime.map_or("for ever".to_owned(), |lifetime| lifetime.to_string());
-        vec![map, entries.to_string(), lifetime]
+        vec![map, entries.to_string(), lifetime_text(lifetime_s)]
     });
     output::line(&table::fit(["map", "entries", "lifetime"], rows, &Terminal::now()))
 }
 
 async fn watch(agent: &Agent, args: &ListArgs) -> Result<(), Failure> {
+    args.scope.refuse_namesakes(&Source::Agent(agent.clone())).await?;
     let path = match args.scope.map() {
         Some(map) => {
             format!("/v1/map-changes?map={}&{}", escape(&map.name), lifetime_parameter(&map))

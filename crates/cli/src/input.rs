@@ -15,11 +15,24 @@ const OBSERVE_PORT: u16 = 7948;
 
 /// Reads the text of a ticket from a file, or from the standard input if the path is `-`.
 pub(crate) fn read_ticket(path: &Path) -> Result<String, String> {
-    match path.to_str() {
+    let text = match path.to_str() {
         Some("-") => text::decode(std::io::stdin(), TICKET_BYTES_MAX)
             .map_err(|error| format!("- cannot be read: {error}")),
         _ => text::read(path, TICKET_BYTES_MAX).map_err(|error| unreadable_ticket(path, &error)),
+    };
+    refuse_empty_ticket(path, text?)
+}
+
+/// A shell leaves such a file if the command that should print the ticket fails.
+pub(crate) fn refuse_empty_ticket(path: &Path, text: String) -> Result<String, String> {
+    if text::items(&text).next().is_some() {
+        return Ok(text);
     }
+    let state = if text.trim().is_empty() { "is empty" } else { "has only comments" };
+    Err(format!(
+        "{} {state}; copy the cluster's ticket into it, or the output of `headcount ticket --new` for a new cluster",
+        path.display()
+    ))
 }
 
 pub(crate) fn unreadable_ticket(path: &Path, error: &std::io::Error) -> String {
@@ -37,10 +50,17 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 /// Parses a duration with its unit: `200ms`, `5s`, `1m 30s`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let text = text::clean(text);
-    // Lower case is only a fallback, because `M` is a month and `m` a minute.
-    humantime::parse_duration(text)
-        .or_else(|error| humantime::parse_duration(&text.to_lowercase()).map_err(|_| error))
-        .map_err(|error| format!("{error}; write a number with its unit, for example 200ms or 5s"))
+    let lower_case = text.to_lowercase();
+    match (humantime::parse_duration(text), humantime::parse_duration(&lower_case)) {
+        (Ok(months), Ok(minutes)) if months != minutes => {
+            let months = text.replace('M', "months");
+            Err(format!("is ambiguous; write {lower_case} for minutes, or {months}"))
+        }
+        (Ok(duration), _) | (_, Ok(duration)) => Ok(duration),
+        (Err(error), _) => {
+            Err(format!("{error}; write a number with its unit, for example 200ms or 5s"))
+        }
+    }
 }
 
 /// Parses the lifetime of a shared map. `for_ever` says how to ask for a map without one.
@@ -145,7 +165,20 @@ pub fn name(text: &str) -> Result<String, String> {
 
 /// Checks one name in a list of voters.
 pub(crate) fn voter(text: &str) -> Result<String, String> {
+    without_list_marks(text)?;
     name(text.trim())
+}
+
+/// Refuses an item that is a piece of a list in another syntax.
+pub(crate) fn without_list_marks(text: &str) -> Result<(), String> {
+    if !text.contains(text::LIST_MARKS) {
+        return Ok(());
+    }
+    let item = text.replace(text::LIST_MARKS, "");
+    Err(format!(
+        "has a quote or a bracket; write {}, and separate items with commas alone",
+        item.trim()
+    ))
 }
 
 /// Parses the name of a gossip mode.
@@ -210,6 +243,16 @@ mod tests {
     fn a_duration_needs_its_unit() {
         assert_eq!(duration("1m 30s"), Ok(Duration::from_secs(90)));
         assert!(duration("5").is_err_and(|error| error.contains("5s")));
+    }
+
+    #[test]
+    fn a_capital_m_is_refused_unless_the_other_units_are_capitals_too() {
+        for (text, spellings) in [("30M", "30m for minutes, or 30months"), ("1h 5M", "1h 5m for")] {
+            assert!(duration(text).is_err_and(|error| error.contains(spellings)), "{text}");
+        }
+        for (text, seconds) in [("1H30M", 5_400), ("30MIN", 1_800), ("1month", 2_630_016)] {
+            assert_eq!(duration(text), Ok(Duration::from_secs(seconds)));
+        }
     }
 
     #[test]

@@ -54,13 +54,37 @@ pub(crate) fn check_key(key: &str) -> Result<(), String> {
 
 /// Checks the value of `--tag` in a filter, which may be only a key.
 pub(crate) fn filter(text: &str) -> Result<String, String> {
+    // A library may set any key, so a filter takes brackets within a key.
+    if text::clean(text).starts_with(text::LIST_MARKS) {
+        return Err(marked_key(text, Place::Flag));
+    }
     ambiguity(text, Place::Flag).map_or_else(|| Ok(text.to_owned()), Err)
 }
 
 fn parse(text: &str, place: Place) -> Result<(String, String), String> {
     let (key, value) =
         key_and_value(text).ok_or("is not a tag; write key=value, for example role=api")?;
+    if key.contains(text::LIST_MARKS) {
+        return Err(marked_key(text, place));
+    }
     ambiguity(text, place).map_or_else(|| Ok((key.to_owned(), text::clean(value).to_owned())), Err)
+}
+
+fn marked_key(text: &str, place: Place) -> String {
+    let tags = place.spell(&separate(&text.replace(text::LIST_MARKS, "")));
+    format!("has a quote or a bracket in its key; write {tags}")
+}
+
+/// The list that a variable should have, if it is written in another syntax.
+pub(crate) fn corrected_list(text: &str) -> Option<String> {
+    let parts = split(text);
+    let has_marks =
+        |part: &&str| key_and_value(part).is_some_and(|(key, _)| key.contains(text::LIST_MARKS));
+    if parts.iter().any(has_marks) {
+        return Some(separate(&text.replace(text::LIST_MARKS, "")).join(","));
+    }
+    let has_blanks = |part: &&str| split_at_blanks(text::clean(part)).len() > 1;
+    parts.iter().any(has_blanks).then(|| separate(text).join(","))
 }
 
 fn key_and_value(text: &str) -> Option<(&str, &str)> {
@@ -72,18 +96,51 @@ fn key_and_value(text: &str) -> Option<(&str, &str)> {
 /// is one value.
 pub(crate) fn ambiguity(text: &str, place: Place) -> Option<String> {
     let (key, value) = key_and_value(text)?;
-    let mut tags: Vec<String> = Vec::new();
-    for part in split(text::clean(text)) {
-        match tags.last_mut().filter(|_| key_and_value(part).is_none()) {
-            Some(tag) => tag.extend([",", part]),
-            None => tags.push(part.trim().to_owned()),
-        }
-    }
+    let tags = separate(text::clean(text));
     (tags.len() > 1).then(|| {
         let quote = if value.contains('"') { '\'' } else { '"' };
         let (several, one) = (place.spell(&tags), place.spell(&[format!("{key}={quote}{value}{quote}")]));
         format!("is ambiguous; give several tags separately, as in {several}, or put one value in quotes, as in {one}")
     })
+}
+
+/// The tags of a text in which each `KEY=` after a comma or a blank begins a tag.
+fn separate(text: &str) -> Vec<String> {
+    let mut tags: Vec<String> = Vec::new();
+    for part in split(text).into_iter().flat_map(split_at_blanks) {
+        match tags.last_mut().filter(|_| key_and_value(part).is_none()) {
+            Some(tag) => tag.extend([",", part]),
+            None => tags.push(part.trim().to_owned()),
+        }
+    }
+    tags
+}
+
+/// Splits a text at each blank that is before `KEY=` in a value, and outside its quotes.
+fn split_at_blanks(mut text: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    while let Some(blank) = first_blank_before_key(text) {
+        parts.push(&text[..blank]);
+        text = text[blank..].trim_start();
+    }
+    parts.push(text);
+    parts
+}
+
+fn first_blank_before_key(text: &str) -> Option<usize> {
+    let (_, value) = text.split_once('=')?;
+    let quote = value.trim_start().chars().next().filter(|first| matches!(first, '"' | '\''));
+    let after_quotes = quote.and_then(|quote| value.splitn(3, quote).nth(2));
+    let rest = after_quotes.unwrap_or(value);
+
+    let begins_with_key = |word: &str| {
+        word.starts_with(|first: char| first.is_alphanumeric() || first == '_')
+            && word.contains('=')
+    };
+    let mut blanks = rest.match_indices(char::is_whitespace).map(|(blank, _)| blank);
+    let blank = blanks
+        .find(|blank| rest[*blank..].split_whitespace().next().is_some_and(begins_with_key))?;
+    Some(text.len() - rest.len() + blank)
 }
 
 /// A tag as one word of a shell command.
@@ -128,6 +185,8 @@ mod tests {
             ("role = api", "role", "api"),
             ("'role=the api'", "role", "the api"),
             ("ports=80,443", "ports", "80,443"),
+            (r#"note=say "a" [b] <= c"#, "note", r#"say "a" [b] <= c"#),
+            (r#"command="run a=1""#, "command", "run a=1"),
             (r#"dn="CN=a,O=b""#, "dn", "CN=a,O=b"),
             (r#"'dn = "CN=ä,O=b"'"#, "dn", "CN=ä,O=b"),
             (r#"json='["a=1","b=2"]'"#, "json", r#"["a=1","b=2"]"#),
@@ -139,11 +198,23 @@ mod tests {
     }
 
     #[test]
+    fn a_key_with_a_quote_or_a_bracket_is_refused() {
+        for text in [r#"["role=api","rack=3"]"#, "{role=api, rack=3}", r#""role"=api,"rack"=3"#] {
+            for problem in [of_flag(text).expect_err(text), filter(text).expect_err(text)] {
+                assert!(problem.ends_with("write --tag role=api --tag rack=3"), "{problem}");
+            }
+        }
+        assert!(of_flag("labels[app]=a").is_err() && filter("labels[app]=a").is_ok());
+    }
+
+    #[test]
     fn a_tag_that_may_be_several_is_refused_with_both_spellings() {
         for (text, several, one) in [
             ("role=api,rack=3", "--tag role=api --tag rack=3,", r#"--tag 'role="api,rack=3"'"#),
             ("'a=1,2, b=3'", "--tag a=1,2 --tag b=3,", r#"--tag 'a="1,2, b=3"'"#),
             (r#"a="x",b="y""#, r#"--tag 'a="x"' --tag 'b="y"',"#, r#""x",b="y""#),
+            ("role=api  rack=3", "--tag role=api --tag rack=3,", r#"--tag 'role="api  rack=3"'"#),
+            (r#"a="x y" b=1"#, r#"--tag 'a="x y"' --tag b=1,"#, r#""x y" b=1"#),
             (r#"a="x,b=y"#, "--tag b=y,", r#""x,b=y"#),
         ] {
             let problem = of_flag(text).expect_err(text);

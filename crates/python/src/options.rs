@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use headcount::config::GossipMode;
-use headcount::internal::text::host_port;
+use headcount::internal::text::{LIST_MARKS, host_port};
 use headcount::keys::Ticket;
 use headcount::{Builder, Serving};
 use pyo3::prelude::*;
@@ -60,6 +60,12 @@ impl Options {
         let cluster = cluster.ok_or_else(|| {
             invalid("cluster", "pass ticket=, or cluster= with any name to try it on one host")
         })?;
+        if self.voters.iter().any(|voter| voter.contains(',') || voter.contains(LIST_MARKS)) {
+            let text = self.voters.join(",").replace(LIST_MARKS, "");
+            let names = Vec::from_iter(text.split(',').map(str::trim));
+            let problem = format!("a name has a comma, a quote or a bracket; write {names:?}");
+            return Err(invalid("voters", problem));
+        }
         if self.expected_size.is_some() && !self.voters.is_empty() {
             return Err(invalid("expected_size", "excludes voters; remove one of the two"));
         }

@@ -146,6 +146,8 @@ async def test_the_quorum_needs_most_voters(start):
         ({"missing_ttl": -1}, "missing_ttl"),
         ({"event_buffer": -1}, "event_buffer"),
         ({"tags": {"port": 80}}, "tags.*int"),
+        ({"voters": ["a,b,c"]}, 'write ."a", "b", "c"'),
+        ({"voters": '["a","b"]'}, 'write ."a", "b"'),
         ({"voters": ["a"], "expected_size": 3}, "remove one"),
         ({"voters": ["a", "b"], "arbiter": "unused"}, "name 3"),
     ],

@@ -19,6 +19,13 @@ const MOST_MICROS: f64 = 8.64e14;
 /// Parses a number with a unit, or whatever the flags of the program take, and rounds it to
 /// microseconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    let lower_case = text.to_lowercase();
+    if let (Ok(months), Ok(minutes)) = (parse_duration(text), parse_duration(&lower_case))
+        && months != minutes
+    {
+        let months = text.replace('M', "months");
+        return Err(format!("`{text}` is ambiguous; write {lower_case} for minutes, or {months}"));
+    }
     let micros = micros_of_one_unit(text).or_else(|| micros_of_flag(text)).ok_or_else(|| {
         format!(
             "`{text}` is not a duration; write a number and a unit (us, ms, s, m, h, d), as in \"200ms\""
@@ -38,9 +45,7 @@ fn micros_of_one_unit(text: &str) -> Option<f64> {
 }
 
 fn micros_of_flag(text: &str) -> Option<f64> {
-    // Lower case comes second, since `M` is a month and `m` a minute.
-    let parsed = parse_duration(text).or_else(|_| parse_duration(&text.to_lowercase()));
-    Some(parsed.ok()?.as_nanos() as f64 / 1e3)
+    Some(parse_duration(&text.to_lowercase()).ok()?.as_nanos() as f64 / 1e3)
 }
 
 /// Formats a duration in the largest unit that keeps it a whole number. Many microseconds become a
@@ -140,6 +145,12 @@ mod tests {
             assert_eq!(duration, Duration::from_micros(micros), "{text}");
             assert_eq!(show(duration), shown, "{text}");
         }
+    }
+
+    #[test]
+    fn a_capital_m_alone_is_refused() {
+        assert!(parse("30M").is_err_and(|error| error.contains("30m for minutes")));
+        assert_eq!(parse("1H30M"), Ok(Duration::from_secs(5_400)));
     }
 
     #[test]

@@ -110,3 +110,33 @@ fn a_new_ticket_gets_a_warning_if_it_is_too_long() {
     assert!(warnings(&many.join(",")).contains("too long for --ticket-file"));
     assert_eq!(warnings(&many[..100].join(",")), "");
 }
+
+#[test]
+fn a_misread_value_is_refused_with_its_corrected_form() {
+    for (flag, value, corrected) in [
+        ("--http-user", "all", "write any"),
+        ("--http-user", "a,*", "write any"),
+        ("--http-user", "ANY", "write any"),
+        ("--voter", r#"["a","b"]"#, "write a,"),
+        ("--tag", "role=api rack=3", "--tag role=api --tag rack=3"),
+        ("--missing-ttl", "30M", "30m for minutes, or 30months"),
+    ] {
+        assert_refused(&[&AGENT[..], &[flag, value]].concat(), &[corrected]);
+    }
+}
+
+#[test]
+fn an_empty_ticket_file_is_named() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().display().to_string();
+    for (text, cause) in [("\n", "is empty"), ("# production\n", "has only comments")] {
+        fs::write(&file, text).expect("a file");
+        for command in [
+            &[&AGENT[..], &["--ticket-file"]].concat()[..],
+            &["ticket", "--from"],
+            &["members", "--node", "127.0.0.1:9", "--ticket-file"],
+        ] {
+            assert_refused(&[command, &[&path]].concat(), &[&path, cause]);
+        }
+    }
+}

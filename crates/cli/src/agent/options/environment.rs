@@ -66,6 +66,7 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
         let Some(flag) = argument.get_long() else { continue };
         let name = format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"));
         let Some(text) = variables.remove(&name) else { continue };
+        let given = &text;
         // `docker --env-file` and others pass quotes on. Names keep them: they identify the member
         // and its cluster.
         let text = match (flag, text::clean(&text)) {
@@ -76,6 +77,15 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
             }
             (_, inner) => inner,
         };
+        if let Some(list) = corrected_list(flag, text) {
+            let hint = if flag == "tag" {
+                ", and put a value with a blank before KEY= in double quotes"
+            } else {
+                ""
+            };
+            let problem = format!("{given:?} is not a list with commas; write {list}{hint}");
+            return Err(Failure::input(&name, problem));
+        }
         let values: Vec<&str> = match argument.get_action() {
             ArgAction::Append => {
                 let parts =
@@ -120,6 +130,21 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
     Ok(args)
 }
 
+/// The list that the variable of a flag should have, if it is written in another syntax.
+fn corrected_list(flag: &str, text: &str) -> Option<String> {
+    match flag {
+        "tag" => tag::corrected_list(text),
+        "voter" | "http-user" => {
+            let is_separator =
+                |c: char| c == ',' || c.is_whitespace() || text::LIST_MARKS.contains(&c);
+            let is_misread = text.split(',').any(|item| item.trim().contains(is_separator));
+            let items = text.split(is_separator).filter(|item| !item.is_empty());
+            is_misread.then(|| Vec::from_iter(items).join(","))
+        }
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -144,6 +169,24 @@ mod tests {
         let tags = [("role", "api"), ("rack", "3")].map(|(k, v)| (k.to_owned(), v.to_owned()));
         assert_eq!(options.tag, tags);
         assert_eq!(options.voter, ["x", "y"]);
+    }
+
+    #[test]
+    fn a_list_in_another_syntax_is_refused_with_its_corrected_form() {
+        for (name, first, second) in [
+            ("HEADCOUNT_TAG", "role=api", "rack=3"),
+            ("HEADCOUNT_VOTER", "a", "b"),
+            ("HEADCOUNT_HTTP_USER", "a", "b"),
+        ] {
+            for form in [r#""1","2""#, r#"["1", "2"]"#, "['1','2']", "[1,2]", "1 2", "'1 2'"] {
+                let value = form.replace('1', first).replace('2', second);
+                let refused = read(&mut variables([(name, &value)])).err().expect(&value);
+                let text = refused.message().expect("a message");
+                assert!(text.contains(&format!("write {first},{second}")), "{text}");
+            }
+        }
+        let tags = options([("HEADCOUNT_TAG", r#"a=the [x] "y",b="run c=1""#)]).tag;
+        assert_eq!([&tags[0].1, &tags[1].1], [r#"the [x] "y""#, "run c=1"]);
     }
 
     #[test]

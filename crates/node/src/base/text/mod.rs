@@ -96,6 +96,9 @@ pub fn items(text: &str) -> impl Iterator<Item = &str> {
     items.map(clean).filter(|item| !item.is_empty())
 }
 
+/// The quotes and brackets of a list in another syntax, such as JSON.
+pub const LIST_MARKS: [char; 6] = ['"', '\'', '[', ']', '{', '}'];
+
 /// A name as one word of a command that a message suggests.
 pub fn shell_word(name: &str) -> String {
     match name.chars().all(|c| c.is_alphanumeric() || "-_.:/@+,".contains(c)) {

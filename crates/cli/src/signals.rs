@@ -1,8 +1,17 @@
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::Notify;
 
 use crate::failure::Failure;
+
+/// The command has installed [`Signals`].
+static STOPS_GRACEFULLY: Notify = Notify::const_new();
+
+/// The command waits in [`interrupt`].
+static STOPS_AT_INTERRUPT: AtomicBool = AtomicBool::new(false);
 
 /// The signals that stop a command. After [`Signals::listen`] they no longer kill the process.
 pub(crate) struct Signals {
@@ -28,6 +37,10 @@ impl Signals {
     /// # Errors
     /// The operating system refuses a handler.
     pub(crate) fn listen_except_hangup() -> Result<Signals, Failure> {
+        Signals::install().inspect(|_| STOPS_GRACEFULLY.notify_one())
+    }
+
+    fn install() -> Result<Signals, Failure> {
         let listen = |kind| signal(kind).map_err(|error| Failure::input("signals", error));
         Ok(Signals {
             interrupt: listen(SignalKind::interrupt())?,
@@ -54,6 +67,45 @@ impl Signals {
         // A closing terminal sends it twice, and a second signal would cut the stop short.
         self.hangup = None;
         name
+    }
+}
+
+/// The kernel ends process 1 of a container at no signal. So a thread exits in its place, with the code
+/// that a shell shows for the signal, until the command installs [`Signals`].
+///
+/// # Errors
+/// The operating system refuses a handler or the thread.
+pub(crate) fn exit_at_signals_if_process_1() -> Result<(), Failure> {
+    if !rustix::process::getpid().is_init() {
+        return Ok(());
+    }
+    let failure = |error| Failure::input("signals", error);
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_io().build().map_err(failure)?;
+    let mut signals = runtime.block_on(async { Signals::install() })?;
+    let wait = async move {
+        loop {
+            let kind = tokio::select! {
+                biased;
+                () = STOPS_GRACEFULLY.notified() => return,
+                _ = signals.interrupt.recv() => SignalKind::interrupt(),
+                _ = signals.terminate.recv() => SignalKind::terminate(),
+                _ = signals.quit.recv() => SignalKind::quit(),
+            };
+            if kind != SignalKind::interrupt() || !STOPS_AT_INTERRUPT.load(Ordering::Relaxed) {
+                std::process::exit(128 + kind.as_raw_value());
+            }
+        }
+    };
+    thread::Builder::new().spawn(move || runtime.block_on(wait)).map(drop).map_err(failure)
+}
+
+/// Waits for SIGINT, for a command that stops gracefully only at that signal.
+pub(crate) async fn interrupt() {
+    STOPS_AT_INTERRUPT.store(true, Ordering::Relaxed);
+    // Without a handler, the signal ends the process.
+    if tokio::signal::ctrl_c().await.is_err() {
+        pending::<()>().await;
     }
 }
 

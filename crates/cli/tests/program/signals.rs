@@ -38,3 +38,39 @@ fn sigquit_and_sighup_end_a_command_with_its_child_unless_sighup_was_ignored() {
         eventually("the child ends", || !runs(read("child").trim().parse().expect("an id")));
     }
 }
+
+#[cfg(all(target_os = "linux", feature = "system-tests"))]
+#[test]
+fn as_process_1_every_command_ends_at_a_signal_and_a_graceful_one_stays_so() {
+    if !crate::paths::is_root() {
+        return;
+    }
+    let a = Agent::start("a", &[]);
+    for (line, prints, name, code) in [
+        ("wait --members 5 --timeout 10m", "", "TERM", 143),
+        ("events --follow", "", "TERM", 143),
+        ("events --follow", "", "INT", 130),
+        ("members --watch", "up", "TERM", 143),
+        ("members --watch", "up", "INT", 0),
+        ("sim swarm --seeds 1..100000", "", "TERM", 143),
+        ("agent --name b --bind 127.0.0.1:0 --http 127.0.0.1:0 --socket off", "http=", "TERM", 0),
+    ] {
+        let output = tempfile::NamedTempFile::new().expect("a file");
+        let mut command = Command::new("unshare");
+        clear_environment(&mut command).env("HEADCOUNT_AGENT", &a.http);
+        command.args(["--fork", "--kill-child", "--pid"]).arg(program()).args(line.split(' '));
+        command.stdout(output.reopen().expect("a file")).stderr(Stdio::null());
+        let mut container = Running(command.spawn().expect("unshare runs"));
+
+        let read = |path: String| fs::read_to_string(path).unwrap_or_default();
+        let child = || read(format!("/proc/{0}/task/{0}/children", container.id()));
+        // The second thread starts after the handlers are installed.
+        eventually(line, || {
+            let threads = fs::read_dir(format!("/proc/{}/task", child().trim()));
+            threads.is_ok_and(|threads| threads.count() > 1)
+                && read(output.path().display().to_string()).contains(prints)
+        });
+        assert!(signal(name, child().trim().parse().expect("an id")));
+        assert_eq!(container.wait(), Some(code), "{line}, {name}");
+    }
+}

@@ -11,7 +11,7 @@ const BACKLOG: u32 = 1_024;
 
 /// Listens on an address. `[::]` stands for all addresses of both families, or for those of IPv4 if
 /// the kernel has no IPv6, so that one setting fits every host.
-pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     listen_with(address, TcpSocket::new_v6)
 }
 

@@ -19,7 +19,7 @@ const WAITING_MAX: usize = 1_024;
 /// The state of a link. The default is a healthy one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Impairment {
-    loss_percent: u8,
+    pub(crate) loss_percent: u8,
     pub(crate) delay: Duration,
 }
 

@@ -2,13 +2,13 @@
 //! node.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path, Request, State};
 use axum::handler::Handler;
-use axum::http::Uri;
+use axum::http::{HeaderValue, Uri};
 use axum::middleware::{from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any_service, get, post};
@@ -20,6 +20,7 @@ use tokio::sync::watch;
 
 use crate::agent::arbiter::AgentArbiter;
 use crate::agent::handlers::error::{self, BODY_BYTES, Refusal};
+use crate::agent::listen::listen;
 use crate::agent::{DEFAULT_SESSIONS, Sessions, hosts, http, page};
 use crate::api::error::Code;
 use crate::assessment::Views;
@@ -27,8 +28,12 @@ use crate::input;
 use crate::local::action::{self, Action, Verb};
 use crate::local::cluster::{self, Cluster};
 use crate::local::network::{HostId, Power};
+use crate::local::outcome::millis;
 use crate::local::shared::SharedCluster;
 use crate::show::terminal::Terminal;
+
+/// The header whose address a node puts into the commands that its web UI suggests.
+const PAGE_ADDRESS: &str = "headcount-page-address";
 
 /// What the handlers share.
 #[derive(Clone)]
@@ -36,6 +41,10 @@ pub(crate) struct Server {
     cluster: SharedCluster,
     /// The API of each process that has been asked something.
     apis: Arc<Mutex<BTreeMap<HostId, NodeApi>>>,
+    /// The HTTP port of each node that the web UI has shown. See [`Server::own_port`].
+    ports: Arc<Mutex<BTreeMap<HostId, SocketAddr>>>,
+    /// Closes these ports.
+    stop: watch::Sender<bool>,
 }
 
 #[derive(Clone)]
@@ -59,8 +68,12 @@ struct NodeDocument {
     name: String,
     state: cluster::State,
     address: SocketAddr,
-    /// Nodes with the same number reach each other.
+    /// A partition separates nodes with different numbers.
     side: usize,
+    /// The nodes to which its link is cut.
+    cut_from: Vec<String>,
+    loss_percent: u8,
+    delay_ms: u64,
     /// Null unless the node runs.
     view_id: Option<String>,
 }
@@ -83,20 +96,26 @@ struct ActionBody {
 
 impl ClusterDocument {
     fn of(cluster: &Cluster) -> ClusterDocument {
+        let views = cluster.views();
+        let hosts = cluster.network().hosts();
         let nodes = cluster.slots().iter().enumerate().map(|(host, slot)| NodeDocument {
             name: slot.name.clone(),
             state: slot.state,
             address: slot.address,
-            side: cluster.network().hosts().side(host),
+            side: hosts.side(host),
+            cut_from: hosts.cut_from(host).map(|peer| cluster.slots()[peer].name.clone()).collect(),
+            loss_percent: hosts.link(host).loss_percent,
+            delay_ms: millis(hosts.link(host).delay),
             view_id: slot.running().map(|node| show_id(node.members().view_id())),
         });
-        ClusterDocument { nodes: nodes.collect(), views: cluster.views() }
+        ClusterDocument { nodes: nodes.collect(), views }
     }
 }
 
 impl Server {
     pub(crate) fn new(cluster: SharedCluster) -> Server {
-        Server { cluster, apis: Arc::default() }
+        let stop = watch::Sender::new(false);
+        Server { cluster, apis: Arc::default(), ports: Arc::default(), stop }
     }
 
     pub(crate) fn routes(&self) -> Router {
@@ -114,10 +133,37 @@ impl Server {
 
     /// Ends all event streams, and makes all sessions leave.
     pub(crate) async fn stop(&self) {
+        self.stop.send_replace(true);
         let apis = std::mem::take(&mut *self.apis());
         for api in apis.into_values() {
             api.end().await;
         }
+    }
+
+    /// An address at which only this node answers, also after a restart. The cluster's address
+    /// reaches the first running node, which may be on another side of a partition.
+    ///
+    /// The port opens on first use, because a large cluster has few file descriptors to spare.
+    fn own_port(&self, host: HostId) -> std::io::Result<SocketAddr> {
+        // No code panics while it holds the lock.
+        let mut ports = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(address) = ports.get(&host) {
+            return Ok(*address);
+        }
+        let listener = listen(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
+        let address = listener.local_addr()?;
+        let routes = Router::new().fallback(ask_host).with_state((self.clone(), host));
+        http::serve(listener, routes.layer(from_fn(hosts::only_addresses)), &self.stop);
+        ports.insert(host, address);
+        Ok(address)
+    }
+
+    /// The API of a node that runs or is paused.
+    async fn api_of(&self, host: HostId) -> Result<Router, Refusal> {
+        let cluster = self.cluster.lock().await;
+        let slot = &cluster.slots()[host];
+        let node = slot.process().ok_or_else(|| action::wrong_state(&slot.name, slot.state))?;
+        Ok(self.api(&cluster, host, node))
     }
 
     /// The API of a node, as an agent has it.
@@ -205,18 +251,27 @@ async fn ask_named(
     Path((name, _)): Path<(String, String)>,
     mut request: Request,
 ) -> Result<Response, Refusal> {
-    let api = {
-        let cluster = server.cluster.lock().await;
-        let host = action::find(&cluster, &name)?;
-        let slot = &cluster.slots()[host];
-        let node = slot.process().ok_or_else(|| action::wrong_state(&name, slot.state))?;
-        server.api(&cluster, host, node)
-    };
+    let host = action::find(&*server.cluster.lock().await, &name)?;
+    let api = server.api_of(host).await?;
+    if let Some(address) = request.headers_mut().get_mut(PAGE_ADDRESS) {
+        let own = server.own_port(host).map_err(|error| {
+            Refusal::unavailable(format!("cannot open an HTTP port for {name}: {error}"))
+        })?;
+        *address = HeaderValue::try_from(own.to_string()).map_err(Refusal::invalid)?;
+    }
     // The rest of the path as it was sent, since a key may contain an escaped slash.
     let whole = request.uri().path_and_query().map_or("", |path| path.as_str());
     let rest = whole.splitn(5, '/').nth(4).unwrap_or_default();
     *request.uri_mut() = format!("/{rest}").parse::<Uri>().map_err(Refusal::invalid)?;
     Ok(pass_on(api, request).await)
+}
+
+/// Passes a request on to the node at whose own port it has arrived.
+async fn ask_host(
+    State((server, host)): State<(Server, HostId)>,
+    request: Request,
+) -> Result<Response, Refusal> {
+    Ok(pass_on(server.api_of(host).await?, request).await)
 }
 
 /// Passes a request on to the first running node, so that clients keep working whichever nodes are

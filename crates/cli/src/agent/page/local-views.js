@@ -1,46 +1,124 @@
-// The matrix of a local cluster. A node can ask only the members that it reaches, but `headcount local` knows the views
-// of all its nodes, on every side of a partition.
+// The matrix and the verdict of a local cluster. A node can ask only the members that it reaches, but `headcount local`
+// knows every fault, and the views of all its nodes on every side of a partition.
 
-import { count } from "./words.js";
+import { ranges } from "./groups.js";
+import { capitalised, count } from "./words.js";
 
 /**
- * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null}} LocalNode
+ * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null,
+ *   cut_from?: string[], loss_percent?: number, delay_ms?: number}} LocalNode
  * @typedef {{name: string, status: string | null}} Seen
  * @typedef {{verdict: string, summary: string, members: Seen[], unreachable_from?: Record<string, string[]>,
  *   groups: {observers: string[], differences: Seen[]}[]}} Views
  * @typedef {{nodes: LocalNode[], views: Views}} Cluster The answer to `GET /local`.
+ * @typedef {{tone: string, text: string}} Verdict
+ * @typedef {{node: string, verdict: Verdict, sure: boolean, members: Seen[],
+ *   counts: {suspect: number, down: number, unreachable: number}}} View The answer to `GET /page/view`.
  * @typedef {{node: string, view_id: string | null | undefined, links: Seen[]}} Report
- * @typedef {{reports: Report[], silent: string[], at: number, summary?: string, isComplete?: boolean}} Links
+ * @typedef {{reports: Report[], silent: string[], at: number, summary?: string, isComplete?: boolean,
+ *   verdictOf?: (view: View) => Verdict}} Links
  *   The answer to `GET /v1/links`. If it `isComplete`, it has the present views of all sides of the network.
  */
 
+/** @type {Record<string, [string, string]>} Each state in words, for one node and for several. */
+const STATES = {
+  killed: ["was killed", "were killed"],
+  powered_off: ["is powered off", "are powered off"],
+  paused: ["is paused", "are paused"],
+  left: ["has left", "have left"],
+  running: ["is running", "are running"],
+};
+
+/** @param {LocalNode[]} nodes */
+const namesOf = (nodes) => ranges(nodes.map(({ name }) => name));
+
 /**
- * Whether the views agree. `views.summary` covers only the cluster's own running nodes.
+ * `n2 was killed and n3-n5 have left`. Empty without nodes.
+ * @param {LocalNode[]} nodes
+ */
+export function statesOf(nodes) {
+  const parts = Object.entries(STATES).flatMap(([state, [one, several]]) => {
+    const having = nodes.filter((node) => node.state === state);
+    return having.length > 0 ? [`${namesOf(having)} ${having.length === 1 ? one : several}`] : [];
+  });
+  return parts.join(" and ");
+}
+
+/**
+ * Side 0 counts even without a node, because the members that joined from outside are there, and may be forgotten.
+ * @param {LocalNode[]} nodes
+ */
+const isPartitioned = (nodes) => nodes.some(({ state, side }) => state !== "left" && side !== 0);
+
+/**
+ * The cuts, or else the packet loss and delays, in words. Empty if there are none.
+ * @param {LocalNode[]} nodes
+ */
+function linkFaultOf(nodes) {
+  const present = nodes.filter(({ state }) => state !== "left");
+  const names = new Set(present.map(({ name }) => name));
+  const cuts = present.flatMap(({ cut_from = [] }) => cut_from.filter((name) => names.has(name))).length / 2;
+  if (cuts > 0) return `${count(cuts, "link")} ${cuts === 1 ? "is" : "are"} cut`;
+  const lossy = present.filter(({ loss_percent }) => loss_percent);
+  if (lossy.length > 0) return `packets of ${namesOf(lossy)} are lost`;
+  const slow = present.filter(({ delay_ms }) => delay_ms);
+  return slow.length > 0 ? `packets of ${namesOf(slow)} are delayed` : "";
+}
+
+/**
+ * The verdict of a node. If the node lists all members as up, a fault that it does not know of comes first.
+ * @param {LocalNode[]} nodes
+ * @param {View} view
+ * @returns {Verdict}
+ */
+function verdictOf(nodes, { node, verdict, sure, members, counts }) {
+  if (!sure || counts.suspect + counts.down + counts.unreachable > 0) return verdict;
+  const up = new Set(members.filter(({ status }) => status === "alive").map(({ name }) => name));
+  const stopped = nodes.filter(({ name, state }) => up.has(name) && state !== "running" && state !== "left");
+  const missing = nodes.filter(({ name, state }) => !up.has(name) && state === "running");
+  const outage = isPartitioned(nodes) ? "the network is partitioned" : statesOf(stopped);
+  const fault = outage || linkFaultOf(nodes) || (missing.length > 0 && `the view lacks ${namesOf(missing)}`);
+  if (!fault) return verdict;
+  const reported = verdict.text[0].toLowerCase() + verdict.text.slice(1);
+  return {
+    tone: outage || verdict.tone === "failed" ? "failed" : "suspect",
+    text: `${/^n\d/.test(fault) ? fault : capitalised(fault)}, but ${node} reports: ${reported}`,
+  };
+}
+
+/**
+ * Whether the views agree. `views.summary` covers only the cluster's own running nodes, and ignores faults of links.
  * @param {Cluster} cluster
+ * @param {string | undefined} shown The node whose view the page shows.
  * @param {number} outsiders The number of live members that joined from outside.
  */
-function summaryOf({ nodes, views }, outsiders) {
+function summaryOf({ nodes, views }, shown, outsiders) {
   const running = nodes.filter(({ state }) => state === "running");
+  const oneView = `1 view among ${count(running.length, "node")}`;
+  const linkFault = linkFaultOf(nodes);
   if (views.verdict === "converged") {
-    const sides = new Set(nodes.filter(({ state }) => state !== "left").map(({ side }) => side));
-    return sides.size > 1 ? `${views.summary} on this side of the partition` : views.summary;
+    const side = nodes.find(({ name }) => name === shown)?.side;
+    if (!running.some((node) => node.side === side)) return "no node runs on this side of the partition";
+    const where = isPartitioned(nodes) ? " on this side of the partition" : "";
+    return linkFault ? `${oneView}${where}, but ${linkFault}` : views.summary + where;
   }
   if (outsiders === 0) return views.summary;
   const uncounted = `; not counted: ${count(outsiders, "member")} that joined from outside`;
   if (views.verdict !== "unknown") return views.summary + uncounted;
   // Members that joined from outside are on side 0.
-  if (running.every(({ side }) => side === 0)) return views.summary;
-  return `1 view among ${count(running.length, "node")}: still converging, the network was cut${uncounted}`;
+  if (running.some(({ side }) => side !== 0)) return `${oneView}: still converging, the network was cut${uncounted}`;
+  return linkFault ? `${oneView}, but ${linkFault}${uncounted}` : views.summary;
 }
 
 /**
  * A function that puts the views of the cluster's own nodes into the links. The measurements, and the rows of members
  * that joined from outside, stay as the observed node has collected them.
  * @param {Cluster} cluster
+ * @param {string | undefined} shown The node whose view the page shows.
  * @returns {(links: Links | null) => Links}
  */
 export const withLocalViews =
-  ({ nodes, views }) =>
+  ({ nodes, views }, shown) =>
   (links) => {
     const viewIds = new Map(nodes.map(({ name, view_id }) => [name, view_id]));
     const asked = new Map(links?.reports.map((report) => [report.node, report.links]));
@@ -66,12 +144,14 @@ export const withLocalViews =
     // counts only while the cluster's own nodes show no fault and no change.
     const isUnchanged =
       stopped.length === 0 &&
-      nodes.every(({ side }) => side === 0) &&
+      !isPartitioned(nodes) &&
+      !linkFaultOf(nodes) &&
       links?.reports.every(({ node, view_id }) => !viewIds.has(node) || viewIds.get(node) === view_id);
     const isComplete = views.verdict !== "unknown" || outside.length === 0 || !isUnchanged;
     return {
-      summary: isComplete ? summaryOf({ nodes, views }, [...live].filter(isOutside).length) : links?.summary,
+      summary: isComplete ? summaryOf({ nodes, views }, shown, [...live].filter(isOutside).length) : links?.summary,
       isComplete,
+      verdictOf: (view) => verdictOf(nodes, view),
       reports: [...own, ...outside],
       silent: [...stopped.map(({ name }) => name), ...(links?.silent.filter(isOutside) ?? [])],
       at: links && outside.length > 0 ? links.at : Date.now(),

@@ -3,7 +3,7 @@
 
 import { $, h, patch } from "./dom.js";
 import { amendLinks, followNode } from "./feed.js";
-import { withLocalViews } from "./local-views.js";
+import { statesOf, withLocalViews } from "./local-views.js";
 import { capitalised, list } from "./words.js";
 
 /** @import { Cluster, LocalNode } from "./local-views.js" */
@@ -30,6 +30,9 @@ const TONES = { running: "alive", paused: "frozen", powered_off: "failed", kille
 
 /** More nodes get small buttons, so that every side of a partition stays in sight. */
 const ROOMY_MAX = 16;
+
+/** Controls that take more of the window's height scroll away with the page. */
+const STICKY_SHARE_MAX = 0.4;
 
 /** @type {Record<string, number>} */
 const STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
@@ -85,6 +88,7 @@ function chooseView(ending = []) {
   wanted ??= node?.name ?? null;
   if (node && node.name !== shown) followNode(`/local/nodes/${node.name}`);
   shown = node?.name;
+  if (cluster) amendLinks(withLocalViews(cluster, shown));
 }
 
 /** @param {LocalNode} node */
@@ -100,13 +104,36 @@ function nodeButton({ name, state, address }) {
 }
 
 /**
- * @param {{path: string, label: string, hint: string}} action
- * @param {boolean} applies
+ * Why an action does not apply to the selected nodes. Empty if it does.
+ * @param {{label: string, states?: string[]}} action
+ * @param {LocalNode[]} chosen
  */
-function actionButton({ path, label, hint }, applies) {
+function obstacleTo({ label, states }, chosen) {
+  if (chosen.length === 0) return "Select nodes first.";
+  const unfit = chosen.filter(({ state }) => states && !states.includes(state));
+  return unfit.length > 0 ? `${label} does not apply: ${statesOf(unfit)}.` : "";
+}
+
+/**
+ * Says which actions remain if selected nodes do not run. A tooltip alone reaches neither keyboards nor phones.
+ * @param {LocalNode[]} chosen
+ */
+function limitsOf(chosen) {
+  const stopped = chosen.filter(({ state }) => state !== "running");
+  if (stopped.length === 0) return "";
+  const labels = ACTIONS.filter((action) => !obstacleTo(action, chosen)).map(({ label }) => label);
+  return ` Only ${list(labels)} apply, because ${statesOf(stopped)}.`;
+}
+
+/**
+ * @param {{path: string, label: string, hint: string}} action
+ * @param {string} obstacle Empty if the action applies.
+ */
+function actionButton({ path, label, hint }, obstacle = "") {
   // A button that is `disabled` would lose the focus.
-  const disabled = `${!applies || isActing || isLost}`;
-  return h("button", { key: path, type: "button", "data-action": path, "aria-disabled": disabled, title: hint }, label);
+  const disabled = `${obstacle !== "" || isActing || isLost}`;
+  const title = obstacle ? `${hint}. ${obstacle}` : hint;
+  return h("button", { key: path, type: "button", "data-action": path, "aria-disabled": disabled, title }, label);
 }
 
 function draw() {
@@ -123,10 +150,9 @@ function draw() {
       nodes.filter((node) => node.side === side).map(nodeButton),
     ),
   );
-  const buttons = ACTIONS.map((action) =>
-    actionButton(action, chosen.length > 0 && chosen.every(({ state }) => action.states?.includes(state) ?? true)),
-  );
+  const buttons = ACTIONS.map((action) => actionButton(action, obstacleTo(action, chosen)));
   const { text, isError } = isLost ? NO_ANSWER : note;
+  const limits = isError ? "" : limitsOf(chosen);
   const focused = document.activeElement;
   patch(
     panel,
@@ -138,11 +164,10 @@ function draw() {
       h(
         "div",
         { class: "group" },
-        // Always enabled, because `GET /local` does not list the loss and delay that were set at the prompt.
-        actionButton({ path: "heal", label: "Heal", hint: "End all partitions, cuts, packet loss and delays" }, true),
-        actionButton({ path: "add", label: "Add node", hint: "Start one more node" }, true),
+        actionButton({ path: "heal", label: "Heal", hint: "End all partitions, cuts, packet loss and delays" }),
+        actionButton({ path: "add", label: "Add node", hint: "Start one more node" }),
       ),
-      h("p", { id: "local-note", class: isError && "error", "aria-live": "polite" }, text),
+      h("p", { id: "local-note", class: isError && "error", "aria-live": "polite" }, text + limits),
     ),
   );
   if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
@@ -163,7 +188,6 @@ function receive(next) {
   isLost = false;
   cluster = next;
   chooseView();
-  amendLinks(withLocalViews(next));
   draw();
 }
 
@@ -213,6 +237,11 @@ function toggle(name) {
   draw();
 }
 
+function measurePanel() {
+  document.documentElement.style.setProperty("--local-height", `${panel.offsetHeight}px`);
+  panel.classList.toggle("tall", panel.offsetHeight > STICKY_SHARE_MAX * innerHeight);
+}
+
 async function poll() {
   const before = answers;
   try {
@@ -246,9 +275,8 @@ panel.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => {
   next.focus();
   draw();
 });
-new ResizeObserver(() => {
-  document.documentElement.style.setProperty("--local-height", `${panel.offsetHeight}px`);
-}).observe(panel);
+new ResizeObserver(measurePanel).observe(panel);
+addEventListener("resize", measurePanel);
 chooser.addEventListener("change", () => {
   want(chooser.value, "");
   chooseView();

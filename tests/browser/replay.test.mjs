@@ -109,6 +109,27 @@ test("faults and events are marked, and the controls move between them", () =>
     await assertAccessible(page, "#spread");
   }));
 
+test("the events say who noticed a failure, who forgot the member, and when the views are equal again", () =>
+  replay("heal", ["partition-heal"], "light", async (page, slider, { duration_ms }) => {
+    const latest = () => page.locator("#latest li > span").allInnerTexts();
+    const events = new Set();
+    await slider.fill("0");
+    while (Number(await slider.inputValue()) < duration_ms) {
+      await page.getByRole("button", { name: "Next event" }).click();
+      for (const text of await latest()) events.add(text);
+    }
+    await save(page.locator("#replay"), "heal");
+    assert.equal((await latest())[0], "All views are equal again");
+    const first = [...events].find((text) => text.includes("first suspected"));
+    const [, member, accuser] = /^(n\d) first suspected by (n\d)$/.exec(first) ?? assert.fail(first);
+    const log = sim("replay", "partition-heal", "--seed", "1", "--from", "20s", "--to", "30s");
+    assert.deepEqual(/suspected (n\d) \S+ accused by (n\d)/.exec(log).slice(1), [member, accuser]);
+    const about = (pattern) => [...events].filter((text) => pattern.test(text));
+    assert.deepEqual(about(/first (suspected|declared down)$/), []);
+    assert.ok(about(/^n[3-5].* forgotten by n0-n2$/).length > 0, [...events].join("\n"));
+    assert.ok(about(/^n[0-2].* forgotten by n3-n5$/).length > 0, [...events].join("\n"));
+  }));
+
 const TAG_AND_CUT = '[{kind="tag",at="5s",nodes=["n1"],tags={v="2"}},{kind="partition",at="9s",sides=[["n0"]]}]';
 
 test("a tag change spreads, and an isolated node shows its peers as unreachable", () =>

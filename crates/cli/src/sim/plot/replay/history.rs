@@ -1,9 +1,9 @@
 //! Records who sees whom throughout a run, compactly enough for a web page.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use headcount::member::Time;
+use headcount::member::{MemberId, Time};
 use headcount::{Member, Serving, Status};
 use headcount_sim::Simulation;
 use serde::Serialize;
@@ -21,6 +21,9 @@ const OBSERVERS_MAX: usize = 128;
 /// The frames take at most about this many bytes. Those of a busier run are merged.
 const FRAMES_BYTES_MAX: usize = 1_200_000;
 
+/// At most this many accusers are named.
+const ACCUSERS_MAX: usize = 10_000;
+
 /// The order of statuses and serving states in a state. `history.js` has the same.
 const STATUSES: [Status; 4] = [Status::Alive, Status::Suspect, Status::Failed, Status::Left];
 const SERVING: [Serving; 4] =
@@ -33,6 +36,9 @@ type State = u32;
 /// A member and an observer, by their numbers.
 type Cell = (u32, u32);
 
+/// A time in milliseconds, and the numbers of a member, of its status, and of its accuser.
+type Accusation = (u64, usize, usize, usize);
+
 /// The views of a run as the page reads them.
 #[derive(Debug, Serialize)]
 pub(in crate::sim::plot) struct History {
@@ -44,6 +50,9 @@ pub(in crate::sim::plot) struct History {
     /// this state. The cell of a member and an observer has the number
     /// `member * observers + observer`.
     frames: Vec<Vec<u64>>,
+    /// Who suspected a member, or declared it failed, when no view had shown that status before.
+    /// The times are those of the frames.
+    accusations: BTreeSet<Accusation>,
     /// Each change of the verdict on the views of all nodes: its time in milliseconds, its name,
     /// and its words.
     verdicts: Vec<(u64, &'static str, String)>,
@@ -102,6 +111,7 @@ pub(in crate::sim::plot) fn record(
     History {
         duration_ms,
         step_ms,
+        accusations: recorder.accusations(step_ms, duration_ms),
         members: recorder.members.into_iter().map(|member| member.name).collect(),
         observers: recorder.observers.into_iter().map(|observer| observer.label).collect(),
         frames,
@@ -121,18 +131,24 @@ fn json_bytes(frames: &[Vec<u64>]) -> usize {
 struct Recorder {
     /// In the order of the nodes.
     members: Vec<Subject>,
-    numbers: BTreeMap<String, usize>,
+    numbers: BTreeMap<MemberId, usize>,
     /// This many nodes are in `members`.
     nodes: usize,
     observers: Vec<Observer>,
     /// In order of time, in milliseconds.
     changes: Vec<(u64, Cell, State)>,
+    accusations: BTreeSet<Accusation>,
 }
 
+#[derive(Default)]
 struct Subject {
     name: String,
     /// A number for each set of tags that the member has had.
     tags: BTreeMap<BTreeMap<String, String>, State>,
+    /// By status: how many observers give it to the member.
+    observers: [usize; STATUSES.len()],
+    /// By status: when that number last rose from zero.
+    first_seen_ms: [u64; STATUSES.len()],
 }
 
 #[derive(Default)]
@@ -148,10 +164,10 @@ impl Recorder {
     fn read(&mut self, simulation: &Simulation, node: usize, observer: usize, at_ms: u64) {
         for label in (self.nodes..simulation.len()).filter_map(|node| simulation.label(node)) {
             let name = views::member_name(label);
-            if !self.numbers.contains_key(name) {
-                self.numbers.insert(name.to_owned(), self.members.len());
-                self.members.push(Subject { name: name.to_owned(), tags: BTreeMap::new() });
-            }
+            self.numbers.entry(MemberId::of(name)).or_insert_with(|| {
+                self.members.push(Subject { name: name.to_owned(), ..Subject::default() });
+                self.members.len() - 1
+            });
         }
         self.nodes = simulation.len();
 
@@ -167,20 +183,36 @@ impl Recorder {
         }
 
         let mut states = vec![0; self.members.len()];
+        let mut accusers = vec![None; self.members.len()];
         for member in views::members(simulation, node) {
-            if let Some(&number) = self.numbers.get(member.name().as_str()) {
+            if let Some(&number) = self.numbers.get(&member.id()) {
                 states[number] = self.members[number].state(&member);
+                accusers[number] = member.accuser().and_then(|id| self.numbers.get(&id).copied());
             }
             // The member can become reachable without a change of the table.
             fingerprint = fingerprint.filter(|_| !(member.is_live() && member.is_unreachable()));
         }
 
-        for (number, state) in states.iter().enumerate() {
-            if row.states.get(number).unwrap_or(&0) != state {
-                self.changes.push((at_ms, (number as u32, observer as u32), *state));
+        for (number, &state) in states.iter().enumerate() {
+            let before = row.states.get(number).copied().unwrap_or(0);
+            if before == state {
+                continue;
+            }
+            self.changes.push((at_ms, (number as u32, observer as u32), state));
+            let new_status = self.members[number].count(before, state, at_ms);
+            if let (Some(status), Some(accuser)) = (new_status, accusers[number]) {
+                self.accusations.insert((at_ms, number, status, accuser));
             }
         }
         (row.fingerprint, row.states) = (fingerprint, states);
+    }
+
+    /// The accusations, each at the time of its frame.
+    fn accusations(&self, step_ms: u64, duration_ms: u64) -> BTreeSet<Accusation> {
+        let in_frame = |&(at_ms, member, status, accuser): &Accusation| {
+            (at_ms.next_multiple_of(step_ms).min(duration_ms), member, status, accuser)
+        };
+        self.accusations.iter().take(ACCUSERS_MAX).map(in_frame).collect()
     }
 
     /// One frame for each step in which something changed.
@@ -210,6 +242,21 @@ impl Recorder {
 }
 
 impl Subject {
+    /// Counts a change in the view of one observer. Returns the number of the member's status if no
+    /// view showed that status before `at_ms`.
+    fn count(&mut self, before: State, state: State, at_ms: u64) -> Option<usize> {
+        let status_of = |state: State| Some(state.checked_sub(1)? as usize % STATUSES.len());
+        if let Some(status) = status_of(before) {
+            self.observers[status] -= 1;
+        }
+        let status = status_of(state)?;
+        if self.observers[status] == 0 {
+            self.first_seen_ms[status] = at_ms;
+        }
+        self.observers[status] += 1;
+        (self.first_seen_ms[status] == at_ms).then_some(status)
+    }
+
     fn state(&mut self, member: &Member) -> State {
         let status = STATUSES.iter().position(|it| *it == member.status()).unwrap_or(0) as State;
         if !member.is_live() {
@@ -231,9 +278,8 @@ mod tests {
 
     #[test]
     fn frames_hold_runs_of_cells_and_merged_frames_only_what_remains() {
-        let subject = || Subject { name: String::new(), tags: BTreeMap::new() };
         let recorder = Recorder {
-            members: vec![subject(), subject()],
+            members: vec![Subject::default(), Subject::default()],
             observers: vec![Observer::default(), Observer::default()],
             changes: vec![
                 (0, (0, 1), 1),

@@ -3,7 +3,7 @@
 import { h, patch } from "../../../agent/page/dom.js";
 import { groupedTable, listenToGroups, ranges } from "../../../agent/page/groups.js";
 import { addressed, capitalised } from "../../../agent/page/words.js";
-import { Views, survey } from "./history.js";
+import { Views, sampleStep, survey } from "./history.js";
 import { player } from "./player.js";
 import { spread } from "./spread.js";
 import { seconds, track } from "./track.js";
@@ -54,8 +54,7 @@ const lanes = h(
 );
 const picture = h("div", { id: "matrix-body" });
 const log = h("div", { id: "latest" });
-/** Of a large cluster, only every `step`-th node is a row. */
-const step = Math.max(1, labels.indexOf(observers[1]));
+const step = sampleStep(history);
 const sampled = step > 1 ? ` The rows are a sample: one node in ${step}.` : "";
 
 /** The events of the member that the reader has clicked, or all. */

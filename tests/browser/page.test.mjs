@@ -1,7 +1,11 @@
 // The page of an agent in a real browser. `tests/tests/it/page.rs` starts the cluster and runs this:
 // five agents n1 to n5, of which n5 was killed. PAGE is the address of n1, and CHROMIUM the browser.
+// HEADCOUNT is the program, for the tests that stop their own agents.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
@@ -9,7 +13,7 @@ import { isDeepStrictEqual } from "node:util";
 import { AxeBuilder } from "@axe-core/playwright";
 import { chromium } from "playwright-core";
 
-const { PAGE, CHROMIUM, SCREENSHOT } = process.env;
+const { PAGE, HEADCOUNT, CHROMIUM, SCREENSHOT } = process.env;
 
 let browser;
 before(async () => {
@@ -235,3 +239,185 @@ test("different members have different labels", () =>
     assert.deepEqual(await labels([...hosts, "bastion"]), ["17", "18", "bastion"]);
     assert.deepEqual(await labels([...hosts, "17"]), [hosts[0], "18", "17"]);
   }));
+
+const save = (page, name) =>
+  process.env.SCREENSHOTS && page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png` });
+const eventTexts = (page) => page.locator("#event-list li > span").allInnerTexts();
+
+/** Reloads the page with a view that `change` has edited. */
+async function reloadWith(page, change) {
+  const view = await (await page.request.get(`${PAGE}/page/view`)).json();
+  change(view);
+  await page.route("**/page/view", (route) => route.fulfill({ json: view }));
+  await page.reload();
+  await page.locator("#list tbody tr").first().waitFor();
+}
+
+/** Starts an agent that runs until `kill`, or until the test ends. */
+async function agent(t, name, { cluster = `gap-${process.pid}`, http = "127.0.0.1:0", bind = "127.0.0.1:0", seed }) {
+  const flags = Object.entries({ name, cluster, http, bind, seed, period: "300ms" }).filter(([, value]) => value);
+  const words = flags.flatMap(([flag, value]) => [`--${flag}`, value]);
+  const child = spawn(HEADCOUNT, ["agent", ...words], { stdio: ["ignore", "pipe", "ignore"] });
+  t.after(() => child.kill("SIGKILL"));
+  const kill = () => child.kill("SIGKILL") && once(child, "exit");
+  for await (const line of createInterface({ input: child.stdout })) {
+    const [, address] = /http=(\S+)/.exec(line) ?? [];
+    if (!address) continue;
+    const own = await (await fetch(`http://${address}/v1/members/${name}`)).json();
+    return { http: address, bind: own.address, kill };
+  }
+  throw new Error(`the agent ${name} has exited`);
+}
+
+/** Opens the page of an agent. Requests may fail, but a script error fails the test. */
+async function open(t, url, prepare) {
+  const context = await browser.newContext({ viewport: { width: 1440, height: 900 } });
+  const errors = [];
+  context.on("weberror", (error) => errors.push(error.error().stack));
+  t.after(async () => {
+    await context.close();
+    assert.deepEqual(errors, []);
+  });
+  const page = await context.newPage();
+  await prepare?.(page);
+  await page.goto(url);
+  await page.locator("#list tbody tr").first().waitFor();
+  return page;
+}
+
+const GAP = "Events may be missing here: this page lost its connection to the node";
+
+test("events show a restart of the node and a failure in the gap, but nothing of a former cluster", async (t) => {
+  const b = await agent(t, "b", {});
+  const [a, c] = await Promise.all(["a", "c"].map((name) => agent(t, name, { seed: b.bind })));
+  const page = await open(t, `http://${a.http}`);
+  await page.getByText("All 3 members are up").waitFor();
+  // The page tells two processes apart by their uptimes, which are whole seconds.
+  await becomes(async () => (await (await fetch(`http://${a.http}/v1/view`)).json()).vitals.a.uptime_s >= 2, true);
+  await a.kill();
+  await c.kill();
+  await becomes(async () => (await (await fetch(`http://${b.http}/v1/members/c`)).json()).status, "failed");
+  const restarted = await agent(t, "a", { ...a, seed: b.bind });
+  const news = async () => {
+    const texts = await eventTexts(page);
+    const sinceGap = texts.slice(0, texts.indexOf(GAP) + 1);
+    const count = (pattern) => sinceGap.filter((text) => pattern.test(text)).length;
+    return [count(/^a restarted/), count(/^c .*(down|fail)/) > 0, texts.filter((text) => text === GAP).length];
+  };
+  await becomes(news, [1, true, 1]);
+  await save(page, "gap");
+
+  await page.getByRole("button", { name: "Pause" }).click();
+  await restarted.kill();
+  await agent(t, "a", { http: a.http, cluster: `other-${process.pid}` });
+  await becomes(() => eventTexts(page), ["a is up"]);
+});
+
+test("while only the stream is broken, the views supply the events, and the gap is marked after it", async (t) => {
+  const view = await (await fetch(`${PAGE}/page/view`)).json();
+  const snapshot = `retry: 100\nevent: snapshot\ndata: ${JSON.stringify({ missed: 0, at_ms: Date.now() })}\n\n`;
+  const streams = [];
+  const page = await open(t, PAGE, async (page) => {
+    await page.route("**/page/view", (route) => route.fulfill({ json: view }));
+    await page.route("**/v1/events*", (route) => streams.push(route));
+  });
+  await becomes(() => streams.length, 1);
+  await streams[0].fulfill({ contentType: "text/event-stream", body: snapshot });
+  await becomes(() => streams.length, 2);
+  const n2 = view.members.find(({ name }) => name === "n2");
+  Object.assign(n2, { status: "failed", since_s: 0, history: [] });
+  await becomes(async () => (await eventTexts(page))[0], "n2 is down");
+  await streams[1].continue();
+  await becomes(async () => (await eventTexts(page)).slice(0, 2), ["n2 is down", GAP]);
+});
+
+test("events and problems do not capitalize the name of a member", () =>
+  visit({}, async (page) => {
+    const data = { at_ms: Date.now(), event: "removed", text: "n9 is no longer listed", name: "n9", member: null };
+    const body = `retry: 600000\nid: 1\nevent: removed\ndata: ${JSON.stringify(data)}\n\n`;
+    await page.route("**/v1/events*", async (route) => {
+      await page.locator("#problems").getByText("is slow").waitFor();
+      await route.fulfill({ contentType: "text/event-stream", body });
+    });
+    await reloadWith(page, (view) => view.problems.unshift({ about: "n2", text: "n2 is slow" }));
+    await page.locator("#event-list").getByText("is no longer listed").waitFor();
+    assert.ok((await eventTexts(page)).includes("n9 is no longer listed"));
+    assert.equal(await page.locator("#problems li div").first().innerText(), "n2 is slow.");
+  }));
+
+test("the filter matches statuses and tags as `headcount members` does", () =>
+  visit({}, async (page) => {
+    const changes = {
+      n1: { tags: { role: "api" } },
+      n2: { tags: { role: "api-gw" } },
+      n3: { tags: { note: "back up soon" } },
+      n4: { serving: "not_serving" },
+      n5: { tags: { backup: "nightly", role: "api" } },
+    };
+    await reloadWith(page, ({ members }) => {
+      for (const member of members) {
+        Object.assign(member, { status: member.name === "n5" ? "failed" : "alive" }, changes[member.name]);
+      }
+    });
+    const expected = {
+      up: "n1 n2 n3 n4",
+      failed: "n5",
+      "role=api": "n1 n5",
+      Alive: "n1 n2 n3 n4",
+      "down role=api": "n5",
+      "up down": "n1 n2 n3 n4 n5",
+      "role=API": "",
+      "note=back up soon": "n3",
+      serving: "n1 n2 n3",
+      "not serving": "n4",
+      night: "n5",
+    };
+    for (const [filter, names] of Object.entries(expected)) {
+      await page.getByLabel("Filter members").fill(filter);
+      const found = async () => [filter, (await page.locator("#list tbody a").allInnerTexts()).sort().join(" ")];
+      await becomes(found, [filter, names]);
+    }
+  }));
+
+test("the focus is never under the head of the member list", () =>
+  visit({}, async (page) => {
+    await reloadWith(page, ({ members, words }) => {
+      while (members.length < 60) {
+        members.push({ ...members[0], name: `n${members.length + 1}` });
+        words.push(words[0]);
+      }
+    });
+    await page.getByLabel("Filter members").focus();
+    for (let row = 0; row < 30; row++) await page.keyboard.press("ArrowDown");
+    const isCovered = () =>
+      document.activeElement.getBoundingClientRect().top <
+      document.querySelector("#list th").getBoundingClientRect().bottom;
+    const hidden = [];
+    for (let row = 1; row < 20; row++) {
+      await page.keyboard.press("ArrowUp");
+      if (await page.evaluate(isCovered)) hidden.push(row);
+    }
+    assert.deepEqual(hidden, []);
+  }));
+
+test("at 360 px, the header shows the whole name of the node", () =>
+  visit({ viewport: { width: 360, height: 640 } }, async (page) => {
+    await reloadWith(page, (view) => {
+      view.node = view.members.find(({ name }) => name === "n1").name = "ip-10-0-12-101.eu-west-1.compute.internal";
+      view.cluster = "shop-production";
+    });
+    await save(page, "header");
+    assert.ok(await page.locator("#observer").evaluate((it) => it.scrollWidth <= it.clientWidth));
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  }));
+
+test("a drawer says in its own words that the node does not answer, and only while that is so", async (t) => {
+  const page = await open(t, PAGE);
+  await page.context().setOffline(true);
+  await page.locator("#list").getByRole("link", { name: "n2" }).click();
+  const note = page.getByRole("dialog").getByText("The node does not answer, so this page cannot ask n2.");
+  await note.waitFor();
+  await save(page, "stale-drawer");
+  await page.context().setOffline(false);
+  await note.waitFor({ state: "hidden" });
+});

@@ -73,6 +73,13 @@ fn the_page_looks_neither_better_nor_worse_than_the_cluster() {
     run(&node, &["--test", "accuracy.test.mjs"], &variables);
 }
 
+#[test]
+fn the_page_of_a_local_cluster_shows_each_fault_from_every_node() {
+    let Some((node, browser)) = tools() else { return };
+    let variables = [("HEADCOUNT", program().to_str().expect("text")), ("CHROMIUM", &browser)];
+    run(&node, &["--test", "local-faults.test.mjs"], &variables);
+}
+
 /// Runs the tests of the replay whose names match, with partitions of these numbers of nodes.
 fn replay(names: &str, sizes: &str) {
     let Some((node, browser)) = tools() else { return };
@@ -111,5 +118,7 @@ fn the_page_shows_a_cluster_whose_fifth_member_was_killed() {
     everywhere("n5 is failed", &|agent| agent.get("/v1/members/n5")["status"] == "failed");
 
     let page = format!("http://{}", first.http);
-    run(&node, &["--test", "page.test.mjs"], &[("PAGE", &page), ("CHROMIUM", &browser)]);
+    let program = program().to_str().expect("text");
+    let variables = [("PAGE", page.as_str()), ("HEADCOUNT", program), ("CHROMIUM", &browser)];
+    run(&node, &["--test", "page.test.mjs"], &variables);
 }

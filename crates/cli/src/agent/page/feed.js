@@ -1,6 +1,6 @@
 // Follows the agent: events as they happen, and documents at intervals.
 
-import { TONES, past } from "./events.js";
+import { TONES, past, removal } from "./events.js";
 import { areOutdated, member, set, state } from "./store.js";
 
 /** Longest interval between two requests for the view, which also prove that the agent answers. */
@@ -16,6 +16,8 @@ const SETTLE = 150;
 const EVENTS_MAX = 200;
 /** A process that was killed has this long to restart. The page then shows only the restart. */
 const RESTART_GRACE = 1_000;
+/** A time that is estimated from a view may be this much too late. */
+const ESTIMATE_ERROR_MS = 1_000;
 /** A browser opens six connections to a server for all its tabs together, and each event stream occupies one. */
 const STREAMS_MAX = 3;
 
@@ -31,14 +33,36 @@ let base = "";
 let shownBase = null;
 /** @type {EventSource | null} Null while other tabs have all the streams. */
 let source = null;
-/** @type {number | null} Since when this tab has had no stream. The views supply the events of that time. */
-let gapStart = null;
+/** When the stream last delivered something, in Unix milliseconds. */
+let heardAt = 0;
+/** Whether the stream is connected, and has begun with a snapshot. */
+let isListening = false;
+/**
+ * A time without a stream. The views supply its events, up to the first view that is requested after it.
+ * @typedef {object} Gap
+ * @property {number} start In Unix milliseconds.
+ * @property {Map<string, Timed>} known The members before the gap.
+ * @property {Set<object>} supplied The events that the latest view has supplied.
+ * @property {number} [brokenAt] When the stream broke, if it did.
+ * @property {number} [removedAt] When a view first lacked a known member.
+ * @property {boolean} [isMarked] Whether the list of events shows the gap.
+ * @type {Gap | null}
+ */
+let gap = null;
+
+/** The page has no answer from the node, as opposed to a refusal. */
+class NoAnswer extends Error {}
 
 async function get(path, timeout) {
   // The agent puts this address into the commands that it suggests. A proxy may change the header `Host`.
   const headers = { "headcount-page-address": `${location.hostname}:${location.port || 80}` };
-  const answer = await fetch(base + path, { signal: AbortSignal.timeout(timeout), cache: "no-store", headers });
-  const body = await answer.json();
+  let answer, body;
+  try {
+    answer = await fetch(base + path, { signal: AbortSignal.timeout(timeout), cache: "no-store", headers });
+    body = await answer.json();
+  } catch (cause) {
+    throw new NoAnswer("the node does not answer", { cause });
+  }
   if (!answer.ok) throw new Error(body.error?.message ?? `the agent answered ${answer.status}`);
   return body;
 }
@@ -53,26 +77,113 @@ async function get(path, timeout) {
  */
 function startOf(member, before, now) {
   const start = Math.round(now - member.since_s * 1_000);
-  const isSame = ["status", "generation", "incarnation"].every((field) => before?.[field] === member[field]);
-  return isSame && start - before.start < VIEW_TIMEOUT_MS ? Math.min(start, before.start) : start;
+  return isSame(member, before) && start - before.start < VIEW_TIMEOUT_MS ? Math.min(start, before.start) : start;
 }
 
-function receive(view) {
+const isSame = (member, before) =>
+  ["status", "generation", "incarnation"].every((field) => before?.[field] === member[field]);
+
+const byName = (members = []) => new Map(members.map((member) => [member.name, member]));
+
+function openGap() {
+  // A connection can break long before the browser notices that.
+  const start = Math.min(Date.now(), heardAt + ESTIMATE_ERROR_MS);
+  gap ??= { start, known: byName(state.view?.members), supplied: new Set() };
+}
+
+/** Adds events by their times. The listed events keep their order. */
+function insert(added) {
+  const events = [...state.events];
+  for (const event of added.slice(0, EVENTS_MAX).reverse()) {
+    const index = events.findIndex(({ at }) => at <= event.at);
+    events.splice(index < 0 ? events.length : index, 0, event);
+  }
+  set({ events: events.slice(0, EVENTS_MAX) });
+}
+
+/** Shows the gap in the list, because a view tells only a part of what happened. */
+function markGap(text = "events may be missing here: this page lost its connection to the node") {
+  openGap();
+  const at = gap.brokenAt ?? gap.start;
+  if (!gap.isMarked) insert([{ key: `missed ${at}`, at, event: "missed", text }]);
+  gap.isMarked = true;
+}
+
+/** Lists what the view tells of the gap, except what the stream has delivered after all. */
+function fillGap(view, now) {
+  const { start, known, supplied } = gap;
+  const others = state.events.filter((event) => !supplied.has(event));
+  const isNear = (/** @type {number} */ a, /** @type {number} */ b) => Math.abs(a - b) < VIEW_TIMEOUT_MS;
+  const isListed = ({ at, event, member }) =>
+    others.some((it) => it.member === member && TONES[it.event] === TONES[event] && it.at >= start && isNear(it.at, at));
+  const changed = view.members.filter((member) => !isSame(member, known.get(member.name)));
+  const events = past(changed, start).filter((event) => !isListed(event));
+  const present = byName(view.members);
+  const isRemoval = (name) => (it) => it.event === "removed" && it.member === name && it.at > start;
+  const removed = [...known.keys()].filter((name) => !present.has(name) && !others.some(isRemoval(name)));
+  if (removed.length > 0) {
+    gap.removedAt ??= now;
+    events.unshift(removal(removed, gap.removedAt));
+  }
+  gap.supplied = new Set(events);
+  set({ events: others });
+  insert(events);
+}
+
+/** When the node's process started, as a view received at `at` tells. */
+const processStart = ({ node, vitals }, at) => at - vitals?.[node]?.uptime_s * 1_000;
+
+/** When the node restarted, if that was after the previous view. Its generation also rises when it rejoins. */
+function restartOf(view, before, now) {
+  const own = view.members.find(({ name }) => name === view.node);
+  if (!own || own.generation === before.get(view.node)?.generation) return null;
+  const earliest = Math.max(state.at - ESTIMATE_ERROR_MS, processStart(state.view, state.at) + ESTIMATE_ERROR_MS);
+  return processStart(view, now) > earliest ? own.start : null;
+}
+
+/** Whether the node has live peers, and the previous view had none of its peers. Clusters often have equal names. */
+function hasOnlyNewPeers({ node, members }, before) {
+  const peers = members.filter(({ name }) => name !== node);
+  const isKnown = ({ name, generation }) => before.get(name)?.generation === generation;
+  return before.size > 1 && peers.some(({ status }) => status === "alive") && !peers.some(isKnown);
+}
+
+/** Updates the events with what only a view tells. `endsGap`: the stream was connected when the view was requested. */
+function updateEvents(view, before, now, endsGap) {
+  const isSameNode = shownBase === base && view.node === state.view.node && view.cluster === state.view.cluster;
+  const restartedAt = isSameNode ? restartOf(view, before, now) : null;
+  const isNewProcess = shownBase === base && (!isSameNode || restartedAt !== null);
+  // If the node's host was reset, the stream from the old process stays open and silent.
+  const mustReconnect = isNewProcess && !(gap && isListening);
+  if (mustReconnect) listen();
+  if (isNewProcess) linksAt = peerAt = 0;
+
+  if (!isSameNode || (restartedAt !== null && hasOnlyNewPeers(view, before))) {
+    set({ events: past(view.members, 0).slice(0, EVENTS_MAX), eventsEpoch: state.eventsEpoch + 1 });
+    gap = { start: now, known: byName(view.members), supplied: new Set() };
+  } else {
+    if (restartedAt !== null) {
+      markGap();
+      const at = Math.max(restartedAt, gap.brokenAt ?? gap.start);
+      const text = `${view.node} restarted as a new process`;
+      insert([{ key: `restarted ${at}`, at, event: "restarted", text, member: view.node }]);
+    }
+    if (gap) fillGap(view, now);
+  }
+  if (endsGap && isListening) gap = null;
+}
+
+function receive(view, endsGap) {
   const now = Date.now();
-  const before = new Map(shownBase === base ? state.view.members.map((member) => [member.name, member]) : []);
+  const before = byName(shownBase === base ? state.view.members : []);
   for (const [index, member] of view.members.entries()) {
     member.words = view.words[index];
     member.start = startOf(member, before.get(member.name), now);
   }
   view.members.sort(inOrder);
-  if (shownBase !== base) gapStart = 0;
-  const events =
-    gapStart === null
-      ? state.events
-      : [...past(view, gapStart), ...state.events.filter(({ at }) => at <= gapStart)].slice(0, EVENTS_MAX);
-  if (source) gapStart = null;
+  updateEvents(view, before, now, endsGap);
   shownBase = base;
-  set({ view, events, at: now, now, lost: false });
+  set({ view, at: now, now, lost: false });
 }
 
 let timer;
@@ -99,20 +210,21 @@ async function ask() {
   due = Infinity;
   const started = performance.now();
   const asked = base;
+  const wasListening = isListening;
   let tookMs = 0;
   try {
     const view = await get("/page/view", VIEW_TIMEOUT_MS);
     tookMs = performance.now() - started;
     // However many members die in a row, the view waits only once.
     const waits = held.size > 0 && Date.now() - state.at <= VIEW_EVERY + RESTART_GRACE;
-    if (asked === base && !waits) receive(view);
+    if (asked === base && !waits) receive(view, wasListening);
   } catch {
     if (asked === base) set({ lost: true });
   }
   asking = false;
   // Large views take longer, and are requested less often, but often enough to stay current.
   const settle = Math.min(SETTLE + 5 * tookMs, VIEW_EVERY);
-  const busy = state.lost || !source || Date.now() - state.events[0]?.at < BUSY;
+  const busy = state.lost || gap || Date.now() - state.events[0]?.at < BUSY;
   refresh(changed ? settle : busy ? Math.max(settle, 1_000) : VIEW_EVERY);
 }
 
@@ -163,33 +275,46 @@ function claimStream() {
   shareStreams();
 }
 
+let reconnection;
+
 function listen() {
   source?.close();
+  clearTimeout(reconnection);
+  isListening = false;
+  openGap();
   if (newerTabs.size >= STREAMS_MAX) {
     source = null;
-    gapStart ??= Date.now();
     return refresh(0);
   }
   source = new EventSource(`${base}/v1/events?failed_within=0s`);
+  let hasBegun = false;
+  // The browser resumes a broken stream. The node then sends the missed events, or a snapshot if it cannot.
+  source.addEventListener("open", () => {
+    isListening = hasBegun;
+  });
   source.addEventListener("snapshot", ({ data }) => {
     const { missed, at_ms } = JSON.parse(data);
     ahead = Date.now() - at_ms;
-    if (missed) {
-      const text = `${missed} events are missing here: this page did not read them in time`;
-      add({ key: `missed-${at_ms}`, at: Date.now(), event: "missed", text });
-    }
+    if (missed) markGap(`${missed} events are missing here: this page did not read them in time`);
+    else if (hasBegun || gap?.brokenAt) markGap();
+    hasBegun = isListening = true;
+    heardAt = Date.now();
     refresh(0);
   });
   for (const kind of Object.keys(TONES)) {
     source.addEventListener(kind, ({ data, lastEventId }) => {
-      const { at_ms, event, text, member } = JSON.parse(data);
-      showOrHold({ key: lastEventId, at: at_ms + ahead, event, text, member: member?.name }, member?.accusation?.reason);
+      const { at_ms, event, text, member, name = member?.name } = JSON.parse(data);
+      heardAt = Date.now();
+      showOrHold({ key: lastEventId, at: at_ms + ahead, event, text, member: name }, member?.accusation?.reason);
     });
   }
   source.addEventListener("error", () => {
+    isListening = false;
+    openGap();
+    gap.brokenAt ??= Date.now();
     refresh(0);
     // The browser reconnects by itself unless the agent refused the request.
-    if (source.readyState === EventSource.CLOSED) setTimeout(listen, 3_000);
+    if (source.readyState === EventSource.CLOSED) reconnection = setTimeout(listen, 3_000);
   });
 }
 
@@ -234,7 +359,10 @@ async function askPeer() {
   try {
     peer = { name, view: await get(`/v1/members/${encodeURIComponent(name)}/view`, 9_000) };
   } catch (error) {
-    peer = { name, problem: error.message };
+    const isLost = error instanceof NoAnswer;
+    peer = { name, problem: isLost ? `${error.message}, so this page cannot ask ${name}` : error.message };
+    // The note must not outlast the node's return.
+    if (isLost) peerAt = 0;
   }
   if (state.selected === name) set({ peer });
 }

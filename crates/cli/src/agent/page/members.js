@@ -2,7 +2,7 @@
 
 import { $, h, patch } from "./dom.js";
 import { state } from "./store.js";
-import { conditionsOf, count, memberLink, servingOf, since, statusOf } from "./words.js";
+import { STATUS, conditionsOf, count, memberLink, servingOf, since, statusOf } from "./words.js";
 
 /** At most this many rows are drawn. The filter finds the others. */
 const ROWS_MAX = 200;
@@ -16,12 +16,31 @@ const RANK = ["failed", "suspect", "strained", "alive", "left"];
 
 const tagsOf = ({ tags }) => Object.entries(tags).map(([key, value]) => `${key}=${value}`);
 
-const searchable = (member) => {
-  const { name, zone, address } = member;
-  return [name, statusOf(member), zone, servingOf(member), address, ...member.words.conditions, ...tagsOf(member)]
-    .join(" ")
-    .toLowerCase();
-};
+/** The words that `headcount members --status` takes, and their statuses. */
+const STATUS_BY_WORD = new Map(Object.entries(STATUS).flatMap(([status, word]) => [[status, status], [word, status]]));
+
+/** Whether a word of the filter that is no status matches a member. */
+function matchesWord(member, typed) {
+  if (typed.includes("=")) return tagsOf(member).includes(typed);
+  const word = typed.toLowerCase();
+  if (word === "serving") return servingOf(member) === "serving" && !member.recovering;
+  // Only the start of a state counts, because "unreachable" contains its opposite.
+  const states = [member.status, statusOf(member), servingOf(member).replace(" ", "_")];
+  states.push(...member.words.conditions.flatMap((condition) => condition.toLowerCase().split(" ")));
+  const texts = [member.name, member.zone, member.address, ...tagsOf(member)];
+  return states.some((it) => it.startsWith(word)) || texts.some((it) => it.toLowerCase().includes(word));
+}
+
+/** The test for a filter. As in `headcount members`, a member needs one of the statuses, and all of the tags. */
+function matcher(filter) {
+  const words = filter.replace(/(?<!\S)not\s+(?=s)/gi, "not_").split(/\s+/);
+  const statuses = words.flatMap((word) => STATUS_BY_WORD.get(word.toLowerCase()) ?? []);
+  const others = words.filter((word) => !STATUS_BY_WORD.has(word.toLowerCase()));
+  const hasStatus = ({ status }) => statuses.length === 0 || statuses.includes(status);
+  // The value of a tag can contain blanks.
+  return (member) =>
+    tagsOf(member).includes(filter) || (hasStatus(member) && others.every((word) => matchesWord(member, word)));
+}
 
 /** A name in lower case and without leading zeros, so that `n5` means `n05`, as at the prompt of a local cluster. */
 const normalized = (/** @type {string} */ name) => name.toLowerCase().replace(/(?<!\d)0+(?=\d)/g, "");
@@ -50,14 +69,11 @@ const COLUMNS = [
 /** The table, and a note about members that it lacks. */
 export function memberList() {
   const { view, filter } = state;
-  const words = filter.toLowerCase().split(/\s+/);
+  const matches = matcher(filter);
   const named =
     view.members.find(({ name }) => name === filter) ??
     view.members.find(({ name }) => normalized(name) === normalized(filter));
-  const found = view.members.filter((member) => {
-    const text = searchable(member);
-    return member === named || words.every((word) => text.includes(word));
-  });
+  const found = view.members.filter((member) => member === named || matches(member));
   const age = (member) => (["failed", "left"].includes(member.words.look) ? member.since_s : 0);
   found.sort((a, b) => age(a) - age(b));
   const older = new Set(found.filter((member) => member.words.look === "failed").slice(FAILURES_ON_TOP));

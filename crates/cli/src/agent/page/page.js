@@ -79,7 +79,8 @@ function drawVerdict() {
     patch($("verdict"), lost ? "The node does not answer" : "Connecting to the node");
     return;
   }
-  const { tone, text } = view.verdict;
+  // A local cluster knows of faults that its node has not noticed.
+  const { tone, text } = (!stale && state.links?.verdictOf?.(view)) || view.verdict;
   document.body.dataset.tone = stale ? "lost" : tone;
   document.body.classList.toggle("doubtful", stale || !view.sure);
   patch($("verdict"), stale ? "The node does not answer" : text);
@@ -97,8 +98,8 @@ function drawVerdict() {
 }
 
 let paused = false;
-/** The node whose events the list shows. */
-let listedNode;
+/** The `eventsEpoch` of the events that the list shows. */
+let listedEpoch;
 let matrixInputs = [];
 
 function draw() {
@@ -115,8 +116,8 @@ function draw() {
   const [list, note] = memberList();
   patch($("list"), list);
   patch($("list-note"), note);
-  if (!paused || listedNode !== view.node) patch($("event-list"), eventList(state.events));
-  listedNode = view.node;
+  if (!paused || listedEpoch !== state.eventsEpoch) patch($("event-list"), eventList(state.events));
+  listedEpoch = state.eventsEpoch;
   const inputs = [links, measure, areOutdated(links)];
   if (inputs.some((input, index) => input !== matrixInputs[index])) {
     matrixInputs = inputs;

@@ -18,6 +18,8 @@ export const state = {
   peer: null,
   /** Events, newest first. */
   events: [],
+  /** Increases when `events` starts anew, with another node or another cluster. */
+  eventsEpoch: 0,
   /** Name of the member in the drawer. */
   selected: null,
   filter: "",

@@ -92,9 +92,16 @@ export function memberLinks(names) {
 
 export const capitalised = (text) => `${text[0].toUpperCase()}${text.slice(1)}`;
 
+/** Text with a capital letter, unless it begins with the name of a member: names are case-sensitive. */
+function opening(text) {
+  const word = text.split(" ", 1)[0].replace(/('s|[,:;])$/, "");
+  const isName = state.view?.members.some(({ name }) => name === word);
+  return isName || state.view?.problems.some(({ about }) => about === word) ? text : capitalised(text);
+}
+
 /** Text as a sentence, whose commands in backquotes become code. */
 export function sentence(text) {
-  const parts = `${capitalised(text)}${text.endsWith(".") ? "" : "."}`.split("`");
+  const parts = `${opening(text)}${text.endsWith(".") ? "" : "."}`.split("`");
   return parts.map((part, index) => (index % 2 ? h("code", null, part) : part));
 }
 

@@ -171,14 +171,13 @@ pub(crate) fn voter(text: &str) -> Result<String, String> {
 
 /// Refuses an item that is a piece of a list in another syntax.
 pub(crate) fn without_list_marks(text: &str) -> Result<(), String> {
-    if !text.contains(text::LIST_MARKS) {
-        return Ok(());
+    match text.contains(text::LIST_MARKS) {
+        true => {
+            Err("has a quote or a bracket; write the list with commas alone, as in a,b,c"
+                .to_owned())
+        }
+        false => Ok(()),
     }
-    let item = text.replace(text::LIST_MARKS, "");
-    Err(format!(
-        "has a quote or a bracket; write {}, and separate items with commas alone",
-        item.trim()
-    ))
 }
 
 /// Parses the name of a gossip mode.

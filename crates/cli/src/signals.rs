@@ -70,8 +70,8 @@ impl Signals {
     }
 }
 
-/// The kernel ends process 1 of a container at no signal. So a thread exits in its place, with the code
-/// that a shell shows for the signal, until the command installs [`Signals`].
+/// Process 1 of a container ignores every signal for which it has no handler. So until the command
+/// installs [`Signals`], a thread ends the process, with the exit code that a shell shows for the signal.
 ///
 /// # Errors
 /// The operating system refuses a handler or the thread.

@@ -71,20 +71,58 @@ fn parse(text: &str, place: Place) -> Result<(String, String), String> {
 }
 
 fn marked_key(text: &str, place: Place) -> String {
-    let tags = place.spell(&separate(&text.replace(text::LIST_MARKS, "")));
-    format!("has a quote or a bracket in its key; write {tags}")
+    format!("has a quote or a bracket in its key; write {}", place.spell(&of_other_syntax(text)))
 }
 
-/// The list that a variable should have, if it is written in another syntax.
+/// How to write the list of a variable, if it is in another syntax.
 pub(crate) fn corrected_list(text: &str) -> Option<String> {
-    let parts = split(text);
-    let has_marks =
-        |part: &&str| key_and_value(part).is_some_and(|(key, _)| key.contains(text::LIST_MARKS));
-    if parts.iter().any(has_marks) {
-        return Some(separate(&text.replace(text::LIST_MARKS, "")).join(","));
+    let list = text::clean(text);
+    if separate(list).iter().any(|tag| has_marked_key(tag)) {
+        return Some(of_other_syntax(text).join(","));
     }
-    let has_blanks = |part: &&str| split_at_blanks(text::clean(part)).len() > 1;
-    parts.iter().any(has_blanks).then(|| separate(text).join(","))
+    let parts = split(list);
+    let ambiguous = parts.iter().find(|part| split_at_blanks(text::clean(part)).len() > 1)?;
+    let several = Vec::from_iter(separate(list).iter().map(|tag| protected(tag))).join(",");
+    Some(format!("{several}, or {} for one tag", quoted(ambiguous)))
+}
+
+fn has_marked_key(text: &str) -> bool {
+    key_and_value(text).is_some_and(|(key, _)| key.contains(text::LIST_MARKS))
+}
+
+/// The tags of a list with brackets or quotes, such as a JSON array. Their values keep both.
+fn of_other_syntax(text: &str) -> Vec<String> {
+    let inner = text::clean(text);
+    let text = if inner.starts_with(text::LIST_MARKS) { inner } else { text.trim() };
+    let unwrapped = |open, close| text.strip_prefix(open)?.strip_suffix(close);
+    let list = unwrapped('[', ']').or_else(|| unwrapped('{', '}')).unwrap_or(text).trim();
+
+    let quoted_items =
+        |quote| Vec::from_iter(list.split(quote).skip(1).step_by(2).map(str::to_owned));
+    let items = opening_quote(list).map(quoted_items);
+    let items = items.filter(|items| items.iter().all(|item| item.contains('=')));
+    let without_marks = |item: String| match item.split_once('=') {
+        Some((key, value)) => protected(&format!("{}={value}", key.replace(text::LIST_MARKS, ""))),
+        None => item.replace(text::LIST_MARKS, ""),
+    };
+    items.unwrap_or_else(|| separate(list)).into_iter().map(without_marks).collect()
+}
+
+/// A tag that stays one tag in a list.
+fn protected(tag: &str) -> String {
+    let is_one = split(tag).len() == 1 && split_at_blanks(tag).len() == 1;
+    if is_one { tag.to_owned() } else { quoted(tag) }
+}
+
+/// A tag with its value in quotes.
+fn quoted(tag: &str) -> String {
+    let (key, value) = key_and_value(tag).unwrap_or((tag, ""));
+    let quote = if value.contains('"') { '\'' } else { '"' };
+    format!("{key}={quote}{value}{quote}")
+}
+
+fn opening_quote(text: &str) -> Option<char> {
+    text.chars().next().filter(|first| matches!(first, '"' | '\''))
 }
 
 fn key_and_value(text: &str) -> Option<(&str, &str)> {
@@ -95,19 +133,33 @@ fn key_and_value(text: &str) -> Option<(&str, &str)> {
 /// Why a text may be one tag or several, with both spellings. A plain list, as in `ports=80,443`,
 /// is one value.
 pub(crate) fn ambiguity(text: &str, place: Place) -> Option<String> {
-    let (key, value) = key_and_value(text)?;
-    let tags = separate(text::clean(text));
+    key_and_value(text)?;
+    let tags = match place {
+        // A program encodes the blanks of one value, and does not quote them.
+        Place::Query => group(split(text::clean(text))),
+        Place::Flag | Place::Word => separate(text::clean(text)),
+    };
+    if tags.len() > 1
+        && text.trim().starts_with(['"', '\''])
+        && tags.iter().any(|tag| has_marked_key(tag))
+    {
+        return Some(marked_key(text, place));
+    }
     (tags.len() > 1).then(|| {
-        let quote = if value.contains('"') { '\'' } else { '"' };
-        let (several, one) = (place.spell(&tags), place.spell(&[format!("{key}={quote}{value}{quote}")]));
+        let (several, one) = (place.spell(&tags), place.spell(&[quoted(text)]));
         format!("is ambiguous; give several tags separately, as in {several}, or put one value in quotes, as in {one}")
     })
 }
 
 /// The tags of a text in which each `KEY=` after a comma or a blank begins a tag.
 fn separate(text: &str) -> Vec<String> {
+    group(split(text).into_iter().flat_map(split_at_blanks))
+}
+
+/// Adds each part without `KEY=` to the value before it.
+fn group<'a>(parts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     let mut tags: Vec<String> = Vec::new();
-    for part in split(text).into_iter().flat_map(split_at_blanks) {
+    for part in parts {
         match tags.last_mut().filter(|_| key_and_value(part).is_none()) {
             Some(tag) => tag.extend([",", part]),
             None => tags.push(part.trim().to_owned()),
@@ -129,18 +181,29 @@ fn split_at_blanks(mut text: &str) -> Vec<&str> {
 
 fn first_blank_before_key(text: &str) -> Option<usize> {
     let (_, value) = text.split_once('=')?;
-    let quote = value.trim_start().chars().next().filter(|first| matches!(first, '"' | '\''));
-    let after_quotes = quote.and_then(|quote| value.splitn(3, quote).nth(2));
-    let rest = after_quotes.unwrap_or(value);
-
-    let begins_with_key = |word: &str| {
-        word.starts_with(|first: char| first.is_alphanumeric() || first == '_')
-            && word.contains('=')
+    let opening = opening_quote(value.trim_start());
+    let separates = |blank: &usize| {
+        let (before, after) = (value[..*blank].trim(), value[*blank..].trim_start());
+        let quotes = |quote: char| before.matches(quote).count();
+        match (opening, opening_quote(after)) {
+            // `"a=1" "b=2"` without its outer quotes.
+            (None, Some(quote)) => {
+                before.ends_with(quote) && quotes(quote) == 1 && begins_with_key(&after[1..])
+            }
+            (Some(quote), _) => {
+                quotes(quote) > 1 && before.ends_with(quote) && begins_with_key(after)
+            }
+            (None, None) => quotes('"') % 2 == 0 && begins_with_key(after),
+        }
     };
-    let mut blanks = rest.match_indices(char::is_whitespace).map(|(blank, _)| blank);
-    let blank = blanks
-        .find(|blank| rest[*blank..].split_whitespace().next().is_some_and(begins_with_key))?;
-    Some(text.len() - rest.len() + blank)
+    let blank = value.match_indices(char::is_whitespace).map(|(blank, _)| blank).find(separates)?;
+    Some(text.len() - value.len() + blank)
+}
+
+/// Not for a URL with a query, a comparison, or the padding of Base64.
+fn begins_with_key(text: &str) -> bool {
+    let rest = text.trim_start_matches(|c: char| c.is_alphanumeric() || "_-./".contains(c));
+    !text.starts_with(['-', '=']) && rest.starts_with('=') && !rest.starts_with("==")
 }
 
 /// A tag as one word of a shell command.
@@ -187,6 +250,13 @@ mod tests {
             ("ports=80,443", "ports", "80,443"),
             (r#"note=say "a" [b] <= c"#, "note", r#"say "a" [b] <= c"#),
             (r#"command="run a=1""#, "command", "run a=1"),
+            (
+                r#"a=say "x b=1" --c=2 http://d/?e=3 ZA=="#,
+                "a",
+                r#"say "x b=1" --c=2 http://d/?e=3 ZA=="#,
+            ),
+            (r#"json={"a": "b=c"}"#, "json", r#"{"a": "b=c"}"#),
+            (r#"m='it's "x" a=1'"#, "m", r#"it's "x" a=1"#),
             (r#"dn="CN=a,O=b""#, "dn", "CN=a,O=b"),
             (r#"'dn = "CN=ä,O=b"'"#, "dn", "CN=ä,O=b"),
             (r#"json='["a=1","b=2"]'"#, "json", r#"["a=1","b=2"]"#),
@@ -199,12 +269,32 @@ mod tests {
 
     #[test]
     fn a_key_with_a_quote_or_a_bracket_is_refused() {
-        for text in [r#"["role=api","rack=3"]"#, "{role=api, rack=3}", r#""role"=api,"rack"=3"#] {
+        for text in [
+            r#"["role=api","rack=3"]"#,
+            "{role=api, rack=3}",
+            r#""role"=api,"rack"=3"#,
+            r#""role=api" "rack=3""#,
+        ] {
             for problem in [of_flag(text).expect_err(text), filter(text).expect_err(text)] {
                 assert!(problem.ends_with("write --tag role=api --tag rack=3"), "{problem}");
             }
         }
-        assert!(of_flag("labels[app]=a").is_err() && filter("labels[app]=a").is_ok());
+        assert!(of_word(r#"a[0]={"x":1}"#).is_err_and(|it| it.ends_with(r#"'a0={"x":1}'"#)));
+        assert!(filter("labels[app]=a").is_ok());
+    }
+
+    #[test]
+    fn a_corrected_list_keeps_the_values() {
+        for (text, corrected) in [
+            (r#"["dn=CN=a,O=b", "url=http://[::1]:80"]"#, r#"dn="CN=a,O=b",url=http://[::1]:80"#),
+            (
+                "type=html; charset=utf-8",
+                r#"type=html;,charset=utf-8, or type="html; charset=utf-8" for one tag"#,
+            ),
+        ] {
+            assert_eq!(corrected_list(text).as_deref(), Some(corrected));
+        }
+        assert_eq!(ambiguity("type=html; charset=utf-8", Place::Query), None);
     }
 
     #[test]

@@ -117,7 +117,7 @@ fn a_misread_value_is_refused_with_its_corrected_form() {
         ("--http-user", "all", "write any"),
         ("--http-user", "a,*", "write any"),
         ("--http-user", "ANY", "write any"),
-        ("--voter", r#"["a","b"]"#, "write a,"),
+        ("--voter", r#"["a","b"]"#, "as in a,b,c"),
         ("--tag", "role=api rack=3", "--tag role=api --tag rack=3"),
         ("--missing-ttl", "30M", "30m for minutes, or 30months"),
     ] {

@@ -77,14 +77,16 @@ pub(super) fn read(variables: &mut Variables) -> Result<Args, Failure> {
             }
             (_, inner) => inner,
         };
-        if let Some(list) = corrected_list(flag, text) {
-            let hint = if flag == "tag" {
-                ", and put a value with a blank before KEY= in double quotes"
+        if let Some(list) = corrected_list(flag, given) {
+            let step = if list.is_empty() {
+                "remove the variable".to_owned()
             } else {
-                ""
+                format!("write {list}")
             };
-            let problem = format!("{given:?} is not a list with commas; write {list}{hint}");
-            return Err(Failure::input(&name, problem));
+            return Err(Failure::input(
+                &name,
+                format!("{given:?} is not a list with commas; {step}"),
+            ));
         }
         let values: Vec<&str> = match argument.get_action() {
             ArgAction::Append => {
@@ -137,7 +139,8 @@ fn corrected_list(flag: &str, text: &str) -> Option<String> {
         "voter" | "http-user" => {
             let is_separator =
                 |c: char| c == ',' || c.is_whitespace() || text::LIST_MARKS.contains(&c);
-            let is_misread = text.split(',').any(|item| item.trim().contains(is_separator));
+            let is_misread =
+                text::clean(text).split(',').any(|item| item.trim().contains(is_separator));
             let items = text.split(is_separator).filter(|item| !item.is_empty());
             is_misread.then(|| Vec::from_iter(items).join(","))
         }
@@ -178,7 +181,9 @@ mod tests {
             ("HEADCOUNT_VOTER", "a", "b"),
             ("HEADCOUNT_HTTP_USER", "a", "b"),
         ] {
-            for form in [r#""1","2""#, r#"["1", "2"]"#, "['1','2']", "[1,2]", "1 2", "'1 2'"] {
+            for form in
+                [r#""1","2""#, r#"["1", "2"]"#, "['1','2']", "[1,2]", "1 2", "'1 2'", r#""1" "2""#]
+            {
                 let value = form.replace('1', first).replace('2', second);
                 let refused = read(&mut variables([(name, &value)])).err().expect(&value);
                 let text = refused.message().expect("a message");

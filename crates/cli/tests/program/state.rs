@@ -392,11 +392,3 @@ fn a_lifetime_of_zero_and_a_long_map_name_are_refused_with_their_cause() {
         assert!(status == 400 && body.contains(cause), "{status} {body}");
     }
 }
-
-#[test]
-fn a_write_does_not_wait_until_a_joining_agent_gives_up_on_the_data() {
-    let silent_seed = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let a = Agent::start("a", &["--seed", &silent_seed.local_addr().expect("bound").to_string()]);
-    let ended = headcount(&["state", "set", "k", "v", "--map", "m", "--agent", &a.http]);
-    assert!(ended.code == Some(0) && ended.stderr.contains("in time"), "{}", ended.stderr);
-}

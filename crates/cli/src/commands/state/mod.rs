@@ -203,7 +203,7 @@ async fn write(
     duration: Option<Duration>,
 ) -> Result<(), Failure> {
     let source = source.open().await?;
-    scope.check_write(&source).await?;
+    scope.refuse_namesakes(&source).await?;
     match scope.map() {
         Some(map) => source.write_entry(&map, key, value).await,
         None => source.write_own_key(key, value, duration).await,

@@ -6,16 +6,12 @@ use headcount::internal::operation::MapId;
 use headcount::internal::text;
 use headcount::store::Limits;
 use humantime::format_duration;
-use tokio::time::timeout;
 
 use crate::client::source::Source;
 use crate::failure::Failure;
-use crate::{input, output};
+use crate::input;
 
 const FOREVER: &str = "forever";
-
-/// Longer than the first agent of a new cluster needs to know that it has all data.
-const WRITE_DELAY_MAX: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub(super) struct Scope {
@@ -37,18 +33,6 @@ impl Scope {
     pub(super) fn map(&self) -> Option<MapId> {
         let lifetime = self.lifetime.and_then(|Lifetime(lifetime)| lifetime);
         self.map.clone().map(|name| MapId { name, lifetime })
-    }
-
-    /// As [`Scope::refuse_namesakes`], but a write does not wait long for an agent that has just started.
-    pub(super) async fn check_write(&self, source: &Source) -> Result<(), Failure> {
-        let check = self.refuse_namesakes(source);
-        if matches!(source, Source::Node(_)) {
-            return check.await;
-        }
-        timeout(WRITE_DELAY_MAX, check).await.unwrap_or_else(|_| {
-            output::note("warning: the agent has not listed its maps in time, so this goes to the map without a lifetime");
-            Ok(())
-        })
     }
 
     /// Fails if the command has no `--lifetime`, and the only maps of that name have one.

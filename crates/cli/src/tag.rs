@@ -71,7 +71,10 @@ fn parse(text: &str, place: Place) -> Result<(String, String), String> {
 }
 
 fn marked_key(text: &str, place: Place) -> String {
-    format!("has a quote or a bracket in its key; write {}", place.spell(&of_other_syntax(text)))
+    let mut tags = of_other_syntax(text);
+    tags.retain(|tag| !tag.is_empty());
+    let tags = if tags.is_empty() { "key=value".to_owned() } else { place.spell(&tags) };
+    format!("has a quote or a bracket in its key; write {tags}")
 }
 
 /// How to write the list of a variable, if it is in another syntax.
@@ -81,9 +84,19 @@ pub(crate) fn corrected_list(text: &str) -> Option<String> {
         return Some(of_other_syntax(text).join(","));
     }
     let parts = split(list);
-    let ambiguous = parts.iter().find(|part| split_at_blanks(text::clean(part)).len() > 1)?;
-    let several = Vec::from_iter(separate(list).iter().map(|tag| protected(tag))).join(",");
-    Some(format!("{several}, or {} for one tag", quoted(ambiguous)))
+    let has_blank_in_key =
+        |part: &&str| key_and_value(part).is_some_and(|(key, _)| key.contains(' '));
+    if parts.iter().any(has_blank_in_key) {
+        return Some("commas between the tags, and no blank in a key".to_owned());
+    }
+    let is_ambiguous = |part: &str| split_at_blanks(text::clean(part)).len() > 1;
+    parts.iter().any(|part| is_ambiguous(part)).then(|| {
+        let several = Vec::from_iter(separate(list).iter().map(|tag| protected(tag))).join(",");
+        let kept = parts
+            .iter()
+            .map(|part| if is_ambiguous(part) { quoted(part) } else { part.trim().to_owned() });
+        format!("{several}, or {} to keep the blank in the value", Vec::from_iter(kept).join(","))
+    })
 }
 
 fn has_marked_key(text: &str) -> bool {
@@ -97,15 +110,26 @@ fn of_other_syntax(text: &str) -> Vec<String> {
     let unwrapped = |open, close| text.strip_prefix(open)?.strip_suffix(close);
     let list = unwrapped('[', ']').or_else(|| unwrapped('{', '}')).unwrap_or(text).trim();
 
-    let quoted_items =
-        |quote| Vec::from_iter(list.split(quote).skip(1).step_by(2).map(str::to_owned));
-    let items = opening_quote(list).map(quoted_items);
-    let items = items.filter(|items| items.iter().all(|item| item.contains('=')));
+    // Only commas and blanks may stand between quoted items.
+    let quoted_items = |quote: char| {
+        let mut between = list.split(quote).step_by(2);
+        let is_separator = |c: char| c == ',' || c.is_whitespace();
+        let items = list.split(quote).skip(1).step_by(2).map(str::to_owned);
+        between.all(|text| text.chars().all(is_separator)).then(|| Vec::from_iter(items))
+    };
+    let separate_items = || match key_and_value(list) {
+        // The marks are in the first value, as with JSON.
+        Some((key, value)) if !key.contains(text::LIST_MARKS) && value.starts_with(['[', '{']) => {
+            vec![list.to_owned()]
+        }
+        _ => separate(list).iter().map(|item| text::clean(item).to_owned()).collect(),
+    };
+    let items = opening_quote(list).and_then(quoted_items);
     let without_marks = |item: String| match item.split_once('=') {
         Some((key, value)) => protected(&format!("{}={value}", key.replace(text::LIST_MARKS, ""))),
         None => item.replace(text::LIST_MARKS, ""),
     };
-    items.unwrap_or_else(|| separate(list)).into_iter().map(without_marks).collect()
+    items.unwrap_or_else(separate_items).into_iter().map(without_marks).collect()
 }
 
 /// A tag that stays one tag in a list.
@@ -191,7 +215,9 @@ fn first_blank_before_key(text: &str) -> Option<usize> {
                 before.ends_with(quote) && quotes(quote) == 1 && begins_with_key(&after[1..])
             }
             (Some(quote), _) => {
-                quotes(quote) > 1 && before.ends_with(quote) && begins_with_key(after)
+                quotes(quote) > 1
+                    && before.ends_with(quote)
+                    && begins_with_key(after.trim_start_matches(quote))
             }
             (None, None) => quotes('"') % 2 == 0 && begins_with_key(after),
         }
@@ -202,8 +228,10 @@ fn first_blank_before_key(text: &str) -> Option<usize> {
 
 /// Not for a URL with a query, a comparison, or the padding of Base64.
 fn begins_with_key(text: &str) -> bool {
-    let rest = text.trim_start_matches(|c: char| c.is_alphanumeric() || "_-./".contains(c));
-    !text.starts_with(['-', '=']) && rest.starts_with('=') && !rest.starts_with("==")
+    let rest = text.trim_start_matches(|c: char| c.is_alphanumeric() || "_-./:".contains(c));
+    let has_value =
+        |value: &str| value.starts_with(|first: char| first != '=' && !first.is_whitespace());
+    !text.starts_with(['-', '=']) && rest.strip_prefix('=').is_some_and(has_value)
 }
 
 /// A tag as one word of a shell command.
@@ -255,6 +283,7 @@ mod tests {
                 "a",
                 r#"say "x b=1" --c=2 http://d/?e=3 ZA=="#,
             ),
+            ("auth=Basic dXNlcjpwYXM=", "auth", "Basic dXNlcjpwYXM="),
             (r#"json={"a": "b=c"}"#, "json", r#"{"a": "b=c"}"#),
             (r#"m='it's "x" a=1'"#, "m", r#"it's "x" a=1"#),
             (r#"dn="CN=a,O=b""#, "dn", "CN=a,O=b"),
@@ -286,10 +315,17 @@ mod tests {
     #[test]
     fn a_corrected_list_keeps_the_values() {
         for (text, corrected) in [
+            (r#"["a=1",b=2]"#, "a=1,b=2"),
+            (r#"j={"a":1,"b":"c=d"}"#, r#"j='{"a":1,"b":"c=d"}'"#),
+            (
+                "a=1,b=2 x:c=3",
+                r#"a=1,b=2,x:c=3, or a=1,b="2 x:c=3" to keep the blank in the value"#,
+            ),
+            ("ports=80,443 rack=3", "commas between the tags, and no blank in a key"),
             (r#"["dn=CN=a,O=b", "url=http://[::1]:80"]"#, r#"dn="CN=a,O=b",url=http://[::1]:80"#),
             (
                 "type=html; charset=utf-8",
-                r#"type=html;,charset=utf-8, or type="html; charset=utf-8" for one tag"#,
+                r#"type=html;,charset=utf-8, or type="html; charset=utf-8" to keep the blank in the value"#,
             ),
         ] {
             assert_eq!(corrected_list(text).as_deref(), Some(corrected));

@@ -140,6 +140,7 @@ test("seven tabs all act and show events", async (t) => {
   }
   await press(tabs[6], "Kill", ["n4"], "Killed n4");
   for (const tab of tabs) await shows(tab, "#event-list", /failed|declared down/);
+  await shows(tabs[0], "#event-list", /newer tabs have the connections/);
   // The first tab gets its stream back when newer tabs close.
   const stream = tabs[0].waitForRequest("**/v1/events*");
   for (const tab of tabs.slice(1)) await tab.goto("about:blank");

@@ -367,6 +367,7 @@ test("the filter matches statuses and tags as `headcount members` does", () =>
       "down role=api": "n5",
       "up down": "n1 n2 n3 n4 n5",
       "role=API": "",
+      'role="api-gw"': "n2",
       "note=back up soon": "n3",
       serving: "n1 n2 n3",
       "not serving": "n4",

@@ -284,6 +284,7 @@ function listen() {
   openGap();
   if (newerTabs.size >= STREAMS_MAX) {
     source = null;
+    markGap("events may be missing from here on: newer tabs have the connections to the node");
     return refresh(0);
   }
   source = new EventSource(`${base}/v1/events?failed_within=0s`);

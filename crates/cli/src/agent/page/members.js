@@ -21,7 +21,7 @@ const STATUS_BY_WORD = new Map(Object.entries(STATUS).flatMap(([status, word]) =
 
 /** Whether a word of the filter that is no status matches a member. */
 function matchesWord(member, typed) {
-  if (typed.includes("=")) return tagsOf(member).includes(typed);
+  if (typed.includes("=")) return tagsOf(member).includes(typed.replace(/=(["'])(.*)\1$/, "=$2"));
   const word = typed.toLowerCase();
   if (word === "serving") return servingOf(member) === "serving" && !member.recovering;
   // Only the start of a state counts, because "unreachable" contains its opposite.

@@ -47,7 +47,7 @@ crates/node/src
 
 crates/node/src/store
     first_sync map saving task
-    behind compare delivery flush members refresh session topic
+    behind compare delivery flush members namesakes refresh session topic
     transfer
     downloads initial link status
 

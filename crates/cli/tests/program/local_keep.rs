@@ -198,7 +198,9 @@ fn the_api_outlives_every_node_and_a_leave_ends_only_one() {
     assert_eq!(local.get("/v1/view")["node"], "n1");
     let cluster = local.act("kill", json!({"nodes": ["n1"]}));
     assert_eq!(keys(&cluster), ["message", "nodes", "views"]);
-    assert_eq!(keys(&cluster["nodes"][0]), ["address", "name", "side", "state", "view_id"]);
+    let fields =
+        ["address", "cut_from", "delay_ms", "loss_percent", "name", "side", "state", "view_id"];
+    assert_eq!(keys(&cluster["nodes"][0]), fields);
     assert_eq!(local.get("/v1/view")["node"], "n2");
     local.act("power-off", json!({"nodes": ["n2"]}));
     assert_eq!(local.request("GET", "/v1/view", "", "").0, 503);

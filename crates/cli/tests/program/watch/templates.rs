@@ -52,7 +52,7 @@ fn the_shipped_templates_print_valid_addresses_that_their_programs_accept() {
     let a = folder.agent(&["--tag", "http=:8080"]);
     let tags = [("b", "[::1]:81"), ("c", "127.0.0.1:8080"), ("d", "127.0.0.1:82; weight=9")];
     let others = tags.map(|(name, address)| {
-        Agent::start(name, &["--seed", &a.gossip, "--tag", &format!("http={address}")])
+        Agent::start(name, &["--seed", &a.gossip, "--tag", &format!("http=\"{address}\"")])
     });
     let _watchers = FILES.map(|(template, file)| {
         let flags =

@@ -50,7 +50,7 @@ pub(in crate::sim::plot) struct History {
     /// this state. The cell of a member and an observer has the number
     /// `member * observers + observer`.
     frames: Vec<Vec<u64>>,
-    /// Who suspected a member, or declared it failed, when no view had shown that status before.
+    /// The accuser of each suspicion or failure that no view had shown before.
     /// The times are those of the frames.
     accusations: BTreeSet<Accusation>,
     /// Each change of the verdict on the views of all nodes: its time in milliseconds, its name,

@@ -7,38 +7,7 @@ use std::time::Duration;
 use crate::host::{Host, ip};
 use crate::namespace::Namespace;
 
-/// Creates a network interface for each name, and passes each frame to all others after a delay.
-/// Ends with its standard input, and so with the test.
-const RELAY: &str = r#"
-import fcntl, heapq, os, select, struct, sys, time
-
-TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
-delay, taps = float(sys.argv[1]), []
-for name in sys.argv[2:]:
-    tap = os.open("/dev/net/tun", os.O_RDWR)
-    fcntl.ioctl(tap, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TAP | IFF_NO_PI))
-    taps.append(tap)
-print("ready", flush=True)
-frames, count = [], 0
-while True:
-    pause = max(0, frames[0][0] - time.monotonic()) if frames else None
-    readable = select.select([0, *taps], [], [], pause)[0]
-    if 0 in readable:
-        break
-    now = time.monotonic()
-    for tap in readable:
-        frame = os.read(tap, 65536)
-        for other in taps:
-            if other != tap:
-                count += 1
-                heapq.heappush(frames, (now + delay, count, other, frame))
-    while frames and frames[0][0] <= now:
-        try:
-            os.write(frames[0][2], frames[0][3])
-        except OSError:
-            pass  # The interface is down.
-        heapq.heappop(frames)
-"#;
+const RELAY: &str = include_str!("relay.py");
 
 /// Carries the frames between distant hosts until it is dropped.
 #[derive(Debug)]

@@ -19,18 +19,14 @@ pub fn new_key() -> String {
     line.split_whitespace().next().expect("a key").to_owned()
 }
 
-/// The names that a process has reported as failed, each with the time at which the report was
+/// The names that an agent has reported as failed, each with the time at which the report was
 /// read.
 #[derive(Clone, Debug, Default)]
 pub struct Failures(Arc<Mutex<Vec<(Instant, String)>>>);
 
 impl Failures {
-    /// Reads a process's output until it ends. `failed` finds the name in a line that reports a
-    /// failure.
-    pub fn read(
-        output: impl Read + Send + 'static,
-        failed: fn(&str) -> Option<String>,
-    ) -> Failures {
+    /// Reads an agent's event stream until it ends.
+    fn read(output: impl Read + Send + 'static) -> Failures {
         let failures = Failures::default();
         let shared = failures.clone();
         std::thread::spawn(move || {
@@ -72,7 +68,7 @@ impl Member {
         let mut events = UnixStream::connect(&api["unix:".len()..]).expect("the agent listens");
         // HTTP/1.0 has no chunks, which could split a line.
         events.write_all(b"GET /v1/events HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("sent");
-        Member { agent, failures: Failures::read(events, failed), api }
+        Member { agent, failures: Failures::read(events), api }
     }
 
     /// The JSON document at this path of the HTTP API.

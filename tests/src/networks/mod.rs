@@ -1,5 +1,5 @@
 //! Networks that clusters run on, built from namespaces. The network matrix tests Headcount on
-//! each, and `benchmarks/networks` compares it with Serf there.
+//! each.
 
 mod definitions;
 mod member;

@@ -49,9 +49,7 @@ mod util;
 pub use built_in::BUILT_IN_SCENARIOS;
 pub use checkers::Packets;
 #[cfg(feature = "lab")]
-pub use experiments::benchmark::{Benchmark, benchmarks};
-#[cfg(feature = "lab")]
-pub use experiments::{adaptive, calibration, detection, keys, quality, scale, warning, week};
+pub use experiments::{adaptive, calibration, detection, quality, scale, warning, week};
 #[cfg(feature = "planted-bugs")]
 pub use headcount_swim::Rules;
 #[doc(hidden)]
@@ -72,7 +70,6 @@ pub use scenario::{
     Start, StatusRule, StreamFault, StreamTrouble, Targets, UpdateFault, WillSettings, WriteFault,
 };
 pub use simulation::Simulation;
-pub use simulation::event_queue::EventLog;
 
 /// Runs a scenario twice with one seed. Adds a check to the report: whether both runs were equal.
 ///

@@ -16,10 +16,8 @@
 //! detection times up to date.
 
 mod adapt;
-mod bench;
 mod calibrate;
 mod detect;
-mod keys;
 mod quality;
 mod scale;
 mod warn;
@@ -33,15 +31,11 @@ use clap::Parser;
 #[derive(Parser)]
 #[command(name = "headcount-lab", version, arg_required_else_help = true)]
 enum Command {
-    /// Measures simulation speed, compared with an event loop that only queues the same events
-    Bench(bench::Args),
     /// Repeats the experiments of the Lifeguard paper and prints the results beside the published
     /// ones
     Calibrate(calibrate::Args),
     /// Measures traffic and speed of clusters of different sizes
     Scale(scale::Args),
-    /// Measures how the keys of members spread, beside the targets
-    Keys(keys::Args),
     /// Compares the failure detectors on the same scenarios and seeds
     Detect(detect::Args),
     /// Compares an adaptive protocol period with a fixed one
@@ -56,10 +50,8 @@ enum Command {
 
 fn main() -> ExitCode {
     headcount_cli::finish(match Command::parse() {
-        Command::Bench(args) => bench::run(&args),
         Command::Calibrate(args) => calibrate::run(&args),
         Command::Scale(args) => scale::run(&args),
-        Command::Keys(args) => keys::run(&args),
         Command::Detect(args) => detect::run(&args),
         Command::Adapt(args) => adapt::run(&args),
         Command::Warn(args) => warn::run(&args),

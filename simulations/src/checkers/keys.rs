@@ -134,7 +134,7 @@ impl Keys {
     }
 
     /// Bytes of the messages that each process has received.
-    #[cfg(feature = "lab")]
+    #[cfg(all(test, feature = "lab"))]
     pub(crate) fn received_bytes(&self) -> Vec<u64> {
         self.readers.iter().map(|reader| reader.received).collect()
     }

@@ -1,12 +1,12 @@
-//! Experiments over many simulations. Each one is a command of `headcount-lab`.
+//! Experiments over many simulations. Each public one is a command of `headcount-lab`.
 
 pub mod adaptive;
-pub(crate) mod benchmark;
 pub mod calibration;
 pub(crate) mod common;
 pub mod detection;
 pub(crate) mod hooks;
-pub mod keys;
+#[cfg(test)]
+mod keys;
 mod measures;
 pub mod quality;
 pub mod scale;

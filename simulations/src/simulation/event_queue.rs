@@ -9,7 +9,6 @@
 //! The level of an entry is the highest byte in which its time differs from the position of the
 //! wheel. When the position enters a slot, the entries of that slot move to lower levels. Entries
 //! of one instant thus always share a slot, in insertion order.
-use std::time::Duration;
 
 use headcount_state::Time;
 
@@ -34,8 +33,6 @@ pub(crate) struct EventQueue<T> {
     /// Used entries, and free ones in a list that begins at `free`.
     entries: Vec<Entry<T>>,
     free: usize,
-    /// Logs insertions and removals for benchmarks.
-    log: Option<EventLog>,
 }
 
 #[derive(Debug)]
@@ -70,7 +67,6 @@ impl<T> EventQueue<T> {
             occupied: 0,
             entries: Vec::new(),
             free: NONE,
-            log: None,
         }
     }
 
@@ -91,9 +87,6 @@ impl<T> EventQueue<T> {
             }
         };
         self.append(index, at);
-        if let Some(log) = &mut self.log {
-            log.inserted(at - self.position);
-        }
     }
 
     /// Removes the earliest entry if it is due by `until`.
@@ -116,20 +109,6 @@ impl<T> EventQueue<T> {
         }
     }
 
-    /// Starts the log. Present entries count as just inserted.
-    pub(crate) fn begin_log(&mut self) {
-        let waiting = self.entries.iter().filter(|entry| entry.item.is_some());
-        let mut times: Vec<u64> = waiting.map(|entry| entry.at).collect();
-        times.sort_unstable();
-        let mut log = EventLog::default();
-        times.into_iter().for_each(|at| log.inserted(at - self.position));
-        self.log = Some(log);
-    }
-
-    pub(crate) fn end_log(&mut self) -> EventLog {
-        self.log.take().unwrap_or_default()
-    }
-
     /// The time at which slot `number` of `level` begins, in the current turn of that level.
     fn begins(&self, level: u32, number: usize) -> u64 {
         let shift = level * LEVEL_BITS;
@@ -150,9 +129,6 @@ impl<T> EventQueue<T> {
         }
         entry.next = self.free;
         self.free = index;
-        if let Some(log) = &mut self.log {
-            log.removed();
-        }
         entry.item.take().map(|item| (Time::from_micros(entry.at), item))
     }
 
@@ -206,49 +182,6 @@ impl Level {
 
     fn is_empty(&self) -> bool {
         self.occupied == [0; SLOTS / 64]
-    }
-}
-
-/// All insertions into and removals from the queue of a simulation, in order. 4 bytes each.
-#[derive(Clone, Debug, Default)]
-pub struct EventLog {
-    /// The delay of an inserted entry in microseconds (at most 71 minutes), or [`REMOVED`].
-    steps: Vec<u32>,
-    events: u64,
-}
-
-/// Stands for a removal of the earliest entry.
-const REMOVED: u32 = u32::MAX;
-
-impl EventLog {
-    fn inserted(&mut self, delay_us: u64) {
-        self.steps.push(u32::try_from(delay_us).unwrap_or(REMOVED).min(REMOVED - 1));
-    }
-
-    fn removed(&mut self) {
-        self.steps.push(REMOVED);
-        self.events += 1;
-    }
-
-    /// Number of removed entries.
-    pub fn events(&self) -> u64 {
-        self.events
-    }
-
-    /// Repeats the same insertions and removals with an empty queue, and does nothing else. No
-    /// simulation of these events could be faster. Returns the number of removed entries.
-    pub fn replay(&self) -> u64 {
-        let mut queue = EventQueue::new();
-        let (mut now, mut events) = (Time::ZERO, 0);
-        for step in &self.steps {
-            if *step != REMOVED {
-                queue.push(now + Duration::from_micros(u64::from(*step)), ());
-            } else if let Some((at, ())) = queue.pop_due(Time::MAX) {
-                now = at;
-                events += 1;
-            }
-        }
-        events
     }
 }
 

@@ -32,11 +32,13 @@ impl Simulation {
     }
 
     /// Gives later processes a store, although the scenario writes no keys.
+    #[cfg(test)]
     pub(crate) fn use_keys(&mut self) {
         self.uses_keys = true;
     }
 
     /// Lets all nodes know the keys of all others, as in a cluster that formed long ago.
+    #[cfg(test)]
     pub(crate) fn share_keys(&mut self) {
         let running = self.world.nodes.iter_mut().filter_map(|node| node.running.as_mut());
         let mut stores = running.filter_map(|running| running.store.as_mut());

@@ -12,7 +12,6 @@ use crate::record::{
     Traffic,
 };
 use crate::scenario::ScenarioError;
-use crate::simulation::event_queue::EventLog;
 
 impl Simulation {
     /// Starts recording the entries that match `selection`. Drops earlier entries.
@@ -109,39 +108,5 @@ impl Simulation {
             changes: changes(&self.world.ground_truth, acquainted, events.into_iter(), &names),
             traffic: self.traffic(),
         }
-    }
-
-    /// Starts a log of all events.
-    pub fn begin_event_log(&mut self) {
-        self.world.queue.begin_log();
-    }
-
-    /// The log since [`Simulation::begin_event_log`]; empty without it.
-    pub fn end_event_log(&mut self) -> EventLog {
-        self.world.queue.end_log()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::scenario::Scenario;
-
-    #[test]
-    fn a_log_contains_every_event_since_its_start() {
-        let scenario = Scenario::new("calm", 8, Duration::from_secs(20));
-        let mut simulation = Simulation::new(&scenario, 1).unwrap();
-        simulation.run_for(Duration::from_secs(10));
-        simulation.begin_event_log();
-        let before = simulation.report().metrics["datagrams_delivered"];
-        simulation.run_for(Duration::from_secs(10));
-        let log = simulation.end_event_log();
-        let delivered = simulation.report().metrics["datagrams_delivered"] - before;
-        assert!(delivered >= 160.0, "a ping and its ack per node and second: {delivered}");
-        assert!(log.events() as f64 > delivered);
-        assert_eq!(log.replay(), log.events());
-        assert_eq!(simulation.end_event_log().events(), 0);
     }
 }

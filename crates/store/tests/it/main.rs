@@ -1,5 +1,6 @@
 //! Tests of the shared state.
 
+mod catch_up;
 mod cost;
 mod cursors;
 mod lifetimes;

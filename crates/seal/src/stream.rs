@@ -36,7 +36,9 @@ pub const LENGTH_BYTES: usize = 2;
 /// The maximum plaintext size of a message.
 const CONTENT_BYTES_MAX: usize = u16::MAX as usize - TAG_BYTES;
 
-const TAG_BYTES: usize = 16;
+/// A sealed message is this much longer than its content.
+pub const TAG_BYTES: usize = 16;
+
 const KIND_HANDSHAKE: u8 = 0;
 const KIND_REFUSAL: u8 = 1;
 const PATTERN: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
@@ -135,13 +137,25 @@ impl Channel {
         state.into_transport_mode().map(|state| Channel(Box::new(state))).map_err(|_| NotOpened)
     }
 
-    /// Encrypts `content` into length-prefixed messages.
+    /// Encrypts a short `head` and then `body` into length-prefixed messages. If they do not fit
+    /// into one message, the head has a message of its own. So the body is not copied, and the
+    /// receiver can learn its length first.
     ///
     /// # Errors
     /// The stream has carried too many messages.
-    pub fn seal(&mut self, content: &[u8]) -> Result<Vec<u8>, NotOpened> {
-        let mut bytes = Vec::with_capacity(content.len() + LENGTH_BYTES + TAG_BYTES);
-        for part in content.chunks(CONTENT_BYTES_MAX) {
+    pub fn seal(&mut self, head: &[u8], body: &[u8]) -> Result<Vec<u8>, NotOpened> {
+        let length = head.len() + body.len();
+        let joined;
+        let (head, body) = if !head.is_empty() && length <= CONTENT_BYTES_MAX {
+            joined = [head, body].concat();
+            (&[][..], &joined[..])
+        } else {
+            (head, body)
+        };
+        let parts = head.chunks(CONTENT_BYTES_MAX).chain(body.chunks(CONTENT_BYTES_MAX));
+        let overhead = parts.clone().count() * (LENGTH_BYTES + TAG_BYTES);
+        let mut bytes = Vec::with_capacity(length + overhead);
+        for part in parts {
             let length = part.len() + TAG_BYTES;
             bytes.extend_from_slice(&(length as u16).to_be_bytes());
             let at = bytes.len();
@@ -151,14 +165,13 @@ impl Channel {
         Ok(bytes)
     }
 
-    /// Decrypts one message. Pass it without its length prefix.
+    /// Decrypts one message, without its length prefix, into `content`, which is [`TAG_BYTES`]
+    /// shorter.
     ///
     /// # Errors
     /// The message was altered or replayed, or an earlier message is missing.
-    pub fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, NotOpened> {
-        let mut content = vec![0; message.len().saturating_sub(TAG_BYTES)];
-        self.0.read_message(message, &mut content).map_err(|_| NotOpened)?;
-        Ok(content)
+    pub fn open(&mut self, message: &[u8], content: &mut [u8]) -> Result<(), NotOpened> {
+        self.0.read_message(message, content).map(drop).map_err(|_| NotOpened)
     }
 }
 
@@ -212,19 +225,25 @@ mod tests {
         (caller.finish(&message(&reply).1).unwrap(), server)
     }
 
+    fn open(channel: &mut Channel, message: &[u8]) -> Result<Vec<u8>, NotOpened> {
+        let mut content = vec![0; message.len().saturating_sub(TAG_BYTES)];
+        channel.open(message, &mut content).map(|()| content)
+    }
+
     #[test]
     fn two_nodes_with_a_common_key_understand_each_other() {
         let (mut caller, mut server) = channels();
-        let long = vec![7; 100_000];
-        for content in [&b"hello"[..], &long] {
-            let mut rest = &caller.seal(content).unwrap()[..];
+        let most = CONTENT_BYTES_MAX;
+        for (length, messages) in [(0, 1), (5, 1), (most - 4, 1), (most - 3, 2), (100_000, 3)] {
+            let body = vec![7; length];
+            let mut rest = &caller.seal(b"head", &body).unwrap()[..];
             let mut opened = Vec::new();
             while let Some((length, sealed)) = rest.split_first_chunk() {
                 let (sealed, next) = sealed.split_at(u16::from_be_bytes(*length).into());
-                opened.extend(server.open(sealed).unwrap());
+                opened.push(open(&mut server, sealed).unwrap());
                 rest = next;
             }
-            assert_eq!(opened, content);
+            assert_eq!((opened.len(), opened.concat()), (messages, [b"head", &body[..]].concat()));
         }
     }
 
@@ -252,18 +271,18 @@ mod tests {
     #[test]
     fn altered_and_repeated_messages_do_not_open() {
         let (mut caller, mut server) = channels();
-        let sealed = caller.seal(b"hello").unwrap();
+        let sealed = caller.seal(b"", b"hello").unwrap();
         let mut altered = sealed.clone();
         altered[LENGTH_BYTES] ^= 1;
-        assert_eq!(server.open(&altered[LENGTH_BYTES..]), Err(NotOpened));
-        assert_eq!(server.open(&sealed[LENGTH_BYTES..]).as_deref(), Ok(&b"hello"[..]));
-        assert_eq!(server.open(&sealed[LENGTH_BYTES..]), Err(NotOpened));
-        assert_eq!(server.open(&[]), Err(NotOpened));
+        assert_eq!(open(&mut server, &altered[LENGTH_BYTES..]), Err(NotOpened));
+        assert_eq!(open(&mut server, &sealed[LENGTH_BYTES..]).as_deref(), Ok(&b"hello"[..]));
+        assert_eq!(open(&mut server, &sealed[LENGTH_BYTES..]), Err(NotOpened));
+        assert_eq!(open(&mut server, &[]), Err(NotOpened));
     }
 
     #[test]
     fn each_stream_has_its_own_keys() {
-        let sealed = channels().0.seal(b"hello").unwrap();
-        assert_eq!(channels().1.open(&sealed[LENGTH_BYTES..]), Err(NotOpened));
+        let sealed = channels().0.seal(b"", b"hello").unwrap();
+        assert_eq!(open(&mut channels().1, &sealed[LENGTH_BYTES..]), Err(NotOpened));
     }
 }

@@ -77,9 +77,9 @@ pub use operation::{Operation, OperationEntry};
 pub use parameters::Parameters;
 pub use pool::AttributesPool;
 pub use request::{
-    CALL_FAILURE_BIT, CallFailure, MAX_REPLY_BYTES, MAX_REQUEST_BYTES, REQUEST_HEAD_BYTES, Refusal,
-    Request, RequestHeader, STAYS_OPEN_BIT, decode_call_failure, decode_refusal,
-    decode_request_head, encode_call_failure, encode_refusal, is_request,
+    CALL_FAILURE_BIT, CallFailure, EncodedRequest, MAX_REPLY_BYTES, MAX_REQUEST_BYTES,
+    REQUEST_HEAD_BYTES, Refusal, Request, RequestHeader, STAYS_OPEN_BIT, decode_call_failure,
+    decode_refusal, decode_request_head, encode_call_failure, encode_refusal, is_request,
 };
 pub use sketch::{SYMBOL_BYTES, SketchPart, sketch_room, wants_room};
 pub use store::{decode_store_message, encode_store_message, store_room};

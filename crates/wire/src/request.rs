@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use headcount_state::Name;
 use headcount_store::Message;
-use prost::Message as _;
+use prost::{Message as _, encode_length_delimiter, length_delimiter_len};
 
 use crate::cluster::ClusterId;
 use crate::error::DecodeError;
@@ -12,6 +12,10 @@ use crate::store;
 
 /// The first bytes of a request. A stream frame begins with a zero, because its length is small.
 const PREFIX: [u8; 4] = [1, 0, 0, 0];
+
+/// The protobuf keys of the length-delimited fields `Request.call` and `CallRequest.body`.
+const CALL_KEY: u8 = 3 << 3 | 2;
+const BODY_KEY: u8 = 2 << 3 | 2;
 
 /// The size of what comes before a request: see [`decode_request_head`].
 pub const REQUEST_HEAD_BYTES: usize = 16;
@@ -66,14 +70,36 @@ pub enum Request {
     },
 }
 
+/// An encoded request in two parts, so that the body of a call need not be copied.
+#[derive(Clone, Debug, Default)]
+pub struct EncodedRequest {
+    /// The head, and the fields before the body of a call.
+    pub start: Bytes,
+    /// The body of a call, or all after the head of another request.
+    pub rest: Bytes,
+}
+
+impl EncodedRequest {
+    /// The length of both parts.
+    pub fn total_bytes(&self) -> usize {
+        self.start.len() + self.rest.len()
+    }
+}
+
 impl Request {
     /// Encodes the request to a member of `cluster`, with its head.
     pub fn encode(&self, cluster: ClusterId, header: &RequestHeader) -> Vec<u8> {
-        let text = |name: &Option<Name>| name.as_ref().map(Name::to_string).unwrap_or_default();
+        let EncodedRequest { start, rest } = self.encode_parts(cluster, header);
+        [start, rest].concat()
+    }
+
+    /// Encodes the request like [`Request::encode`], but leaves it in two parts.
+    pub fn encode_parts(&self, cluster: ClusterId, header: &RequestHeader) -> EncodedRequest {
+        let text = |name: &Option<Name>| name.as_ref().map_or("", Name::as_str).to_owned();
         let caller = text(&header.caller);
         let callee = text(&header.callee);
-        let depth = header.depth.into();
-        let kind = match self {
+        let mut request = proto::Request { kind: None, caller, callee, depth: header.depth.into() };
+        request.kind = Some(match self {
             Request::View => Kind::View(proto::ViewRequest {
                 details: header.is_inspection,
                 history: header.history.clone(),
@@ -81,17 +107,19 @@ impl Request {
             }),
             Request::Store(message) => Kind::Store(store::to_proto(message)),
             Request::Call { service, body } => {
-                Kind::Call(proto::CallRequest { service: service.clone(), body: body.to_vec() })
+                return encode_call(cluster, &request, service, body);
             }
-        };
-        with_head(cluster, &proto::Request { kind: Some(kind), caller, callee, depth })
+        });
+        let mut rest = Bytes::from(with_head(cluster, &request));
+        EncodedRequest { start: rest.split_to(REQUEST_HEAD_BYTES), rest }
     }
 
-    /// Checks and decodes a request without its head.
+    /// Checks and decodes a request without its head. If `bytes` is a [`Bytes`], the body of a call
+    /// shares its memory.
     ///
     /// # Errors
     /// [`DecodeError`] if any part of it is invalid.
-    pub fn decode(bytes: &[u8]) -> Result<(RequestHeader, Request), DecodeError> {
+    pub fn decode(bytes: impl Buf) -> Result<(RequestHeader, Request), DecodeError> {
         let proto::Request { caller, callee, depth, kind } = proto::Request::decode(bytes)?;
         let name = |text: &str, field| {
             let name = (!text.is_empty()).then(|| Name::new(text));
@@ -119,11 +147,42 @@ pub fn is_request(first: [u8; 4]) -> bool {
 }
 
 pub(crate) fn with_head(cluster: ClusterId, request: &proto::Request) -> Vec<u8> {
-    let request = request.encode_to_vec();
-    let mut bytes = PREFIX.to_vec();
+    let length = request.encoded_len();
+    let mut bytes = head(cluster, length, length);
+    // Cannot fail, because a `Vec` grows.
+    let _ = request.encode(&mut bytes);
+    bytes
+}
+
+/// Protobuf allows fields in any order, but prost would write the call before the other `fields`.
+/// So this writes the keys and lengths of the call and its body, which then comes last.
+fn encode_call(
+    cluster: ClusterId,
+    fields: &proto::Request,
+    service: &str,
+    body: &Bytes,
+) -> EncodedRequest {
+    let field_bytes = |length| 1 + length_delimiter_len(length) + length;
+    let call = proto::CallRequest { service: service.to_owned(), body: Bytes::new() };
+    let call_bytes = call.encoded_len() + field_bytes(body.len());
+    let length = fields.encoded_len() + field_bytes(call_bytes);
+    let mut start = head(cluster, length, length - body.len());
+    // None of these can fail, because a `Vec` grows.
+    let _ = fields.encode(&mut start);
+    start.push(CALL_KEY);
+    let _ = encode_length_delimiter(call_bytes, &mut start);
+    let _ = call.encode(&mut start);
+    start.push(BODY_KEY);
+    let _ = encode_length_delimiter(body.len(), &mut start);
+    EncodedRequest { start: start.into(), rest: body.clone() }
+}
+
+/// The head of a request of this length, with room for `spare_bytes` more.
+fn head(cluster: ClusterId, length: usize, spare_bytes: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(REQUEST_HEAD_BYTES + spare_bytes);
+    bytes.put_slice(&PREFIX);
     bytes.put_u64_le(cluster.as_u64());
-    bytes.put_u32(u32::try_from(request.len()).unwrap_or(u32::MAX));
-    bytes.extend(request);
+    bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
     bytes
 }
 
@@ -142,9 +201,7 @@ fn from_proto(kind: Kind) -> Result<Request, DecodeError> {
             Err(DecodeError::invalid("request.store"))
         }
         Kind::Store(message) => Ok(Request::Store(store::from_proto(message)?)),
-        Kind::Call(proto::CallRequest { service, body }) => {
-            Ok(Request::Call { service, body: body.into() })
-        }
+        Kind::Call(proto::CallRequest { service, body }) => Ok(Request::Call { service, body }),
     }
 }
 

@@ -27,7 +27,12 @@ fn generate(proto: &Path) -> String {
 
     let out = env::temp_dir().join(format!("headcount-generated-{}", process::id()));
     fs::create_dir_all(&out).unwrap();
-    prost_build::Config::new().btree_map(["."]).out_dir(&out).compile_fds(descriptors).unwrap();
+    prost_build::Config::new()
+        .btree_map(["."])
+        .bytes(["CallRequest.body"])
+        .out_dir(&out)
+        .compile_fds(descriptors)
+        .unwrap();
     let generated = fs::read_to_string(out.join("headcount.v1.rs")).unwrap();
     fs::remove_dir_all(&out).unwrap();
     generated

@@ -206,7 +206,7 @@ impl Node {
         Box::pin(async move {
             if member != self.name() {
                 let request = Request::Call { service: service.to_owned(), body };
-                return Ok(self.requester().ask(member, request, delivery).await?.into());
+                return self.requester().ask(member, request, delivery).await;
             }
             self.call_own_service(service, body, delivery.deadline).await
         })

@@ -119,7 +119,7 @@ impl Node {
             let delivery = Delivery { deadline: Some(deadline), ..Delivery::default() };
             let call = CallScope::current().run(async move {
                 let result = requester.ask(name.as_str(), request, delivery).await;
-                (name, result.map(Bytes::from))
+                (name, result)
             });
             tasks.spawn_on(boxed(call), self.runtime());
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use headcount_swim::StreamEnd;
+use headcount_wire::EncodedRequest;
 use tokio::sync::oneshot;
 
 use crate::rpc::admission::Slot;
@@ -16,8 +16,7 @@ pub(crate) type Answer = oneshot::Receiver<Result<Reply, StreamEnd>>;
 /// A request for a connection's task to send, with the channel for its reply.
 #[derive(Debug)]
 pub(crate) struct Attempt {
-    /// The encoded request.
-    pub(crate) request: Bytes,
+    pub(crate) request: EncodedRequest,
     /// Shared with the caller, so that a request counts as in flight until both are done with it.
     pub(crate) slot: Arc<Slot>,
     pub(crate) reply: oneshot::Sender<Result<Reply, StreamEnd>>,
@@ -40,7 +39,7 @@ impl Claim {
 
 impl Attempt {
     /// Returns the attempt, and the caller's handles to withdraw it and to await its outcome.
-    pub(crate) fn new(request: Bytes, slot: Arc<Slot>) -> (Attempt, Claim, Answer) {
+    pub(crate) fn new(request: EncodedRequest, slot: Arc<Slot>) -> (Attempt, Claim, Answer) {
         let (reply, answer) = oneshot::channel();
         let claim = Claim::default();
         (Attempt { request, slot, reply, is_ping: false, claim: claim.clone() }, claim, answer)

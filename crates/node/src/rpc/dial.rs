@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use headcount_state::MemberId;
+use headcount_wire::EncodedRequest;
 use tokio::sync::{Notify, mpsc};
 
 use crate::rpc::admission::{Lane, Slots};
@@ -35,8 +35,8 @@ pub(crate) struct Dial {
 /// The state with which a pooled connection keeps itself open, and opens its successor.
 #[derive(Clone, Debug)]
 pub(crate) struct KeepAlive {
-    /// An encoded call to [`PING_SERVICE`].
-    pub(crate) ping: Bytes,
+    /// A call to [`PING_SERVICE`].
+    pub(crate) ping: EncodedRequest,
     pub(crate) member: MemberId,
     pub(crate) slots: Slots,
     pub(crate) dials: mpsc::WeakUnboundedSender<Dial>,

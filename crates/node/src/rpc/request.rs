@@ -3,19 +3,16 @@
 use std::io;
 use std::time::Duration;
 
+use bytes::Bytes;
 use headcount_swim::StreamEnd;
 use headcount_wire::{
-    CALL_FAILURE_BIT, CallFailure, MAX_REPLY_BYTES, Refusal, Request, STAYS_OPEN_BIT,
-    decode_call_failure, decode_refusal,
+    CALL_FAILURE_BIT, CallFailure, EncodedRequest, MAX_REPLY_BYTES, Refusal, Request,
+    STAYS_OPEN_BIT, decode_call_failure, decode_refusal,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::rpc::capacity::Class;
 use crate::transport::connection::{Connection, ConnectionError};
-
-/// A message is read in chunks of this size, so that a false length prefix cannot cause a large
-/// allocation.
-const PART_BYTES: usize = 64 * 1024;
 
 /// Selects the length in a reply's 32-bit prefix. The other bits are flags.
 const LENGTH_MASK: u32 = !(CALL_FAILURE_BIT | STAYS_OPEN_BIT);
@@ -48,7 +45,7 @@ impl StreamLimits {
 /// The outcome of one attempt to send a request.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    Body(Vec<u8>),
+    Body(Bytes),
     Failure(CallFailure),
     /// The member refused the request without running it.
     Refused(Refusal),
@@ -73,12 +70,12 @@ pub(crate) fn classify(request: &Request) -> (Class, &str) {
 /// request.
 pub(crate) async fn ask<S>(
     connection: &mut Connection<S>,
-    request: &[u8],
+    request: &EncodedRequest,
 ) -> Result<(Reply, bool), ConnectionError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let Err(error) = connection.write_all(request).await else {
+    let Err(error) = connection.write_parts(&request.start, &request.rest).await else {
         return read_reply(connection).await;
     };
     // An overloaded server refuses a large request and closes the connection unread, so a reply may
@@ -122,7 +119,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let word = flags | u32::try_from(reply.len()).unwrap_or(u32::MAX).min(LENGTH_MASK);
-    connection.write_all(&[&word.to_be_bytes()[..], reply].concat()).await
+    connection.write_parts(&word.to_be_bytes(), reply).await
 }
 
 /// Reads a message of this length, unless it is longer than `max`.
@@ -130,22 +127,14 @@ pub(crate) async fn read<S>(
     connection: &mut Connection<S>,
     length: usize,
     max: usize,
-) -> Result<Vec<u8>, ConnectionError>
+) -> Result<Bytes, ConnectionError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     if length > max {
         return Err(io::Error::other("its message is too long").into());
     }
-    let mut message = Vec::new();
-    while message.len() < length {
-        let at = message.len();
-        message.resize(length.min(at + PART_BYTES), 0);
-        if !connection.read_exact(&mut message[at..]).await? {
-            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-        }
-    }
-    Ok(message)
+    connection.read(length).await
 }
 
 pub(crate) fn timed_out(what: &str, after: Duration) -> StreamEnd {

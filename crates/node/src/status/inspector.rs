@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use headcount_seal::stream::Preamble;
 use headcount_seal::{KeyList, Keyring, Sealer};
 use headcount_state::{KeyIds, MemberId, Time, is_control};
@@ -341,7 +342,7 @@ impl Inspector {
         header.is_inspection = true;
         header.history.clone_from(&self.history);
         header.order.clone_from(&self.order);
-        Ok(self.send(addresses, &Request::View.encode(cluster, &header)).await?.0)
+        Ok(self.send(addresses, &Request::View.encode(cluster, &header)).await?.0.into())
     }
 
     /// Sends an encoded request. Returns the first reply, and the connection.
@@ -349,7 +350,7 @@ impl Inspector {
         &self,
         addresses: &[SocketAddr],
         request: &[u8],
-    ) -> Result<(Vec<u8>, Connection<TcpStream>), InspectError> {
+    ) -> Result<(Bytes, Connection<TcpStream>), InspectError> {
         let exchange = async {
             let mut connection = self.open(addresses).await?;
             for part in request.chunks(PART_BYTES) {
@@ -357,6 +358,7 @@ impl Inspector {
             }
             let first = connection.first_bytes().await?;
             if let Some(Preamble::Refusal(count)) = Preamble::decode(first) {
+                connection.read(first.len()).await?;
                 return Err(connection.refused(count).await);
             }
             if &first == b"HTTP" {

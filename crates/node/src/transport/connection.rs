@@ -4,9 +4,10 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
+use bytes::{Buf, Bytes};
 use headcount_seal::stream::{
-    Channel, HANDSHAKE_BYTES, LENGTH_BYTES, NotOpened, PREAMBLE_BYTES, Preamble, answer, call,
-    refusal,
+    Channel, HANDSHAKE_BYTES, LENGTH_BYTES, NotOpened, PREAMBLE_BYTES, Preamble, TAG_BYTES, answer,
+    call, refusal,
 };
 use headcount_seal::{Keyring, Sealer};
 use headcount_state::{KeyId, KeyIds};
@@ -15,12 +16,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 use crate::transport::meter::{Meter, Metered};
+use crate::transport::received::Received;
 
 /// After its last frame, a stream waits at most this long for the peer to read it.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// At most this many bytes are read and discarded meanwhile.
 const LINGER_BYTES: u64 = 256 * 1024;
+
+/// Copying the parts of a shorter message together is cheaper than a vectored write.
+const VECTORED_BYTES_MIN: usize = 4_096;
 
 /// The keys with which this node opens streams, and accepts those of others.
 #[derive(Clone, Debug)]
@@ -36,8 +41,10 @@ pub(crate) struct Connection<S> {
     stream: Metered<S>,
     /// `None`: the connection is plain.
     channel: Option<Channel>,
-    /// Decrypted bytes that were not read yet.
-    opened: Vec<u8>,
+    /// Bytes that are not decrypted yet.
+    sealed: Received,
+    /// Decrypted or plain bytes.
+    opened: Received,
     own_keys: KeyIds,
 }
 
@@ -130,7 +137,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     fn new(stream: S, channel: Option<Channel>, own_keys: KeyIds) -> Connection<S> {
         let stream = Metered { stream, meter: Meter::default() };
-        Connection { stream, channel, opened: Vec::new(), own_keys }
+        Connection {
+            stream,
+            channel,
+            sealed: Received::default(),
+            opened: Received::default(),
+            own_keys,
+        }
     }
 
     /// Whether the other end has proven that it has a key of this node.
@@ -166,7 +179,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Ok(Connection::new(stream, Some(caller.finish(&message)?), own_keys))
             }
             Some(Preamble::Refusal(count)) => {
-                Err(refused_by_peer(&mut stream, count, own_keys).await)
+                Err(Connection::new(stream, None, own_keys).refused(count).await)
             }
             None => Err(ConnectionError::OtherProtocol),
         }
@@ -185,7 +198,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
         let is_plain = preamble[0] == 0 || is_request(preamble);
         if is_plain && keys.keyring.accepts_plain() {
-            let opened = preamble.to_vec();
+            let opened = Received::new(&preamble);
             return Ok(Connection { opened, ..Connection::new(stream, None, own_keys) });
         }
 
@@ -210,76 +223,78 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     pub(crate) async fn write_all(&mut self, bytes: &[u8]) -> Result<(), ConnectionError> {
+        self.write_parts(&[], bytes).await
+    }
+
+    /// Writes a short `head` and then `body`, and avoids a copy of a long body.
+    pub(crate) async fn write_parts(
+        &mut self,
+        head: &[u8],
+        body: &[u8],
+    ) -> Result<(), ConnectionError> {
+        let stream = &mut self.stream;
         match &mut self.channel {
-            None => self.stream.write_all(bytes).await?,
-            Some(channel) => self.stream.write_all(&channel.seal(bytes)?).await?,
+            Some(channel) => stream.write_all(&channel.seal(head, body)?).await?,
+            None if head.is_empty() => stream.write_all(body).await?,
+            None if body.len() >= VECTORED_BYTES_MIN && stream.is_write_vectored() => {
+                stream.write_all_buf(&mut Buf::chain(head, body)).await?;
+            }
+            None => stream.write_all(&[head, body].concat()).await?,
         }
         Ok(())
     }
 
     /// Waits for the next bytes of the peer. They are still to be read.
     pub(crate) async fn first_bytes(&mut self) -> Result<[u8; PREAMBLE_BYTES], ConnectionError> {
-        loop {
-            if let Some(first) = self.opened.first_chunk() {
-                return Ok(*first);
-            }
-            if !self.open_message().await? {
-                return Err(ConnectionError::Io(io::ErrorKind::UnexpectedEof.into()));
-            }
-        }
+        self.fill(PREAMBLE_BYTES).await?;
+        self.opened.bytes().first_chunk().copied().ok_or_else(ended_early)
     }
 
     /// Reads until `buffer` is full. Returns false if the peer closed the connection before the
     /// first byte.
     pub(crate) async fn read_exact(&mut self, buffer: &mut [u8]) -> Result<bool, ConnectionError> {
-        while self.opened.len() < buffer.len() {
-            if self.channel.is_none() {
-                let (ready, missing) = buffer.split_at_mut(self.opened.len());
-                ready.copy_from_slice(&self.opened);
-                let at_start = ready.is_empty();
-                self.opened.clear();
-                return match read_exact(&mut self.stream, missing).await? {
-                    false if !at_start => {
-                        Err(ConnectionError::Io(io::ErrorKind::UnexpectedEof.into()))
-                    }
-                    is_filled => Ok(is_filled),
-                };
-            }
-            if !self.open_message().await? {
-                let at_end = self.opened.is_empty();
-                let early = ConnectionError::Io(io::ErrorKind::UnexpectedEof.into());
-                return if at_end { Ok(false) } else { Err(early) };
-            }
+        let is_filled = self.fill(buffer.len()).await?;
+        if is_filled {
+            buffer.copy_from_slice(&self.opened.bytes()[..buffer.len()]);
+            self.opened.discard(buffer.len());
         }
-        let rest = self.opened.split_off(buffer.len());
-        buffer.copy_from_slice(&self.opened);
-        self.opened = rest;
+        Ok(is_filled)
+    }
+
+    /// Reads `length` bytes.
+    pub(crate) async fn read(&mut self, length: usize) -> Result<Bytes, ConnectionError> {
+        if self.fill(length).await? { Ok(self.opened.take(length)) } else { Err(ended_early()) }
+    }
+
+    /// Reads and decrypts until `length` bytes are available. Returns false if the peer closed the
+    /// connection before the first byte. Cancel safe.
+    async fn fill(&mut self, length: usize) -> Result<bool, ConnectionError> {
+        let Connection { stream, channel, sealed, opened, .. } = self;
+        let Some(channel) = channel else { return Ok(opened.fill(stream, length).await?) };
+        while opened.bytes().len() < length {
+            sealed.fill(stream, LENGTH_BYTES).await?;
+            let Some(prefix) = sealed.bytes().first_chunk() else { return Ok(opened.ended()?) };
+            let end = LENGTH_BYTES + usize::from(u16::from_be_bytes(*prefix));
+            sealed.fill(stream, end).await?;
+            let message = &sealed.bytes()[LENGTH_BYTES..end];
+            opened.reserve(length);
+            let content_bytes = message.len().saturating_sub(TAG_BYTES);
+            opened.append(content_bytes, |content| channel.open(message, content))?;
+            sealed.discard(end);
+        }
         Ok(true)
     }
 
-    /// Reads and decrypts the next message, or the next bytes of a plain connection. Returns false
-    /// if there are none.
-    async fn open_message(&mut self) -> Result<bool, ConnectionError> {
-        let Some(channel) = &mut self.channel else {
-            // No message is shorter.
-            let mut bytes = [0; PREAMBLE_BYTES];
-            let read = read_exact(&mut self.stream, &mut bytes).await?;
-            self.opened.extend(bytes.into_iter().filter(|_| read));
-            return Ok(read);
-        };
-        let mut length = [0; LENGTH_BYTES];
-        if !read_exact(&mut self.stream, &mut length).await? {
-            return Ok(false);
-        }
-        let mut message = vec![0; u16::from_be_bytes(length).into()];
-        self.stream.read_exact(&mut message).await?;
-        self.opened.extend(channel.open(&message)?);
-        Ok(true)
-    }
-
-    /// The error of a plain connection on which the peer answered that it has keys.
+    /// The error of a plain connection on which the peer answered that it has keys. The preamble of
+    /// the refusal must have been read.
     pub(crate) async fn refused(&mut self, count: usize) -> ConnectionError {
-        refused_by_peer(&mut self.stream, count, self.own_keys).await
+        match self.read(count).await {
+            Ok(ids) => {
+                let theirs = KeyIds::new(ids.into_iter().map(KeyId::from_u8));
+                ConnectionError::Keys(KeyMismatch { own: self.own_keys, theirs })
+            }
+            Err(error) => error,
+        }
     }
 
     /// Closes the connection after the peer has read the last frame.
@@ -294,30 +309,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 }
 
-/// Reads until `buffer` is full. Returns false if the stream ends before the first byte.
-async fn read_exact(stream: &mut (impl AsyncRead + Unpin), buffer: &mut [u8]) -> io::Result<bool> {
-    let (first, rest) = buffer.split_at_mut(1);
-    if stream.read(first).await? == 0 {
-        return Ok(false);
-    }
-    stream.read_exact(rest).await?;
-    Ok(true)
-}
-
-/// Reads the key ids in a refusal.
-async fn refused_by_peer(
-    stream: &mut (impl AsyncRead + Unpin),
-    count: usize,
-    own: KeyIds,
-) -> ConnectionError {
-    let mut ids = vec![0; count];
-    match stream.read_exact(&mut ids).await {
-        Ok(_) => {
-            let theirs = KeyIds::new(ids.into_iter().map(KeyId::from_u8));
-            ConnectionError::Keys(KeyMismatch { own, theirs })
-        }
-        Err(error) => error.into(),
-    }
+fn ended_early() -> ConnectionError {
+    ConnectionError::Io(io::ErrorKind::UnexpectedEof.into())
 }
 
 /// The ids of keys, as part of a sentence.
@@ -341,3 +334,6 @@ async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     // The stream is complete, so errors no longer matter.
     let _ = timeout(LINGER, rest).await;
 }
+
+#[cfg(test)]
+mod tests;

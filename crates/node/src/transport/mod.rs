@@ -17,6 +17,7 @@ mod inbox;
 pub(crate) mod lookup;
 pub(crate) mod meter;
 mod port_probe;
+mod received;
 mod sockets;
 mod tcp;
 pub(crate) mod udp;

@@ -171,7 +171,7 @@ impl Answers {
         let large = (length > LARGE_BYTES).then(|| self.room.reading_large.try_acquire_many(units));
         let Ok(large) = large.transpose() else { return self.refuse_unread(connection).await };
         let bytes = read(connection, length, MAX_REQUEST_BYTES).await?;
-        let Ok((header, request)) = Request::decode(&bytes) else {
+        let Ok((header, request)) = Request::decode(bytes.clone()) else {
             let operation = || Operation::decode_request(&bytes).map(Next::Operation);
             let will = Will::decode_request(&bytes).map(Next::Will);
             return Ok(will.or_else(operation).unwrap_or(Next::Close));
@@ -217,8 +217,8 @@ impl Answers {
 
         let (failed, reply) = match reply {
             Reply::Body(body) => (0, body),
-            Reply::Failure(failure) => (CALL_FAILURE_BIT, encode_call_failure(&failure)),
-            Reply::Refused(refusal) => (CALL_FAILURE_BIT, encode_refusal(&refusal)),
+            Reply::Failure(failure) => (CALL_FAILURE_BIT, encode_call_failure(&failure).into()),
+            Reply::Refused(refusal) => (CALL_FAILURE_BIT, encode_refusal(&refusal).into()),
             _ => return Ok(Next::Close),
         };
 
@@ -282,19 +282,19 @@ impl Answers {
     async fn reply(&self, caller: &Name, depth: u8, request: Request) -> Reply {
         Reply::Body(match request {
             Request::View => {
-                remote_view::encoded_reply(&self.name, &self.shared, self.voters.clone())
+                remote_view::encoded_reply(&self.name, &self.shared, self.voters.clone()).into()
             }
             // As with datagrams, only members may write. One that has just joined sends its entries
             // again.
             Request::Store(message) if !message.updates.is_empty() && !self.is_member(caller) => {
                 return Reply::Closed;
             }
-            Request::Store(message) => encode_store_message(&self.store.answer(&message)),
+            Request::Store(message) => encode_store_message(&self.store.answer(&message)).into(),
             Request::Call { service, body } => {
                 let scope = CallScope::of_handler(depth);
                 let call = Call { caller: Some(caller.clone()), body, scope };
                 match self.services.answer_peer(service, call).await {
-                    Some(Ok(body)) => body.into(),
+                    Some(Ok(body)) => body,
                     Some(Err(failure)) => return Reply::Failure(failure),
                     None => return Reply::Closed,
                 }

@@ -103,7 +103,7 @@ impl Outgoing {
             attempt.is_ping = true;
         }
         if let Some(meter) = transfer {
-            let is_upload = attempt.request.len() > UPLOAD_BYTES;
+            let is_upload = attempt.request.total_bytes() > UPLOAD_BYTES;
             meter.set_patience(self.limit * if is_upload { SENDER_PATIENCE } else { 1 });
             connection.set_meter(meter);
         }
@@ -123,7 +123,9 @@ impl Outgoing {
         let reply = carrier.ask(&mut attempt).await;
         match &reply {
             Ok(Reply::Body(body)) => {
-                report(Outcome::Opened { largest_bytes: body.len().max(attempt.request.len()) });
+                report(Outcome::Opened {
+                    largest_bytes: body.len().max(attempt.request.total_bytes()),
+                });
             }
             Err(Unanswered::Abandoned) if !is_call => {}
             Err(Unanswered::TimedOut) if !is_call => {

@@ -1,7 +1,7 @@
 //! How long a connection for requests lives, and what it reports.
 
 use headcount_state::{Instance, MemberId};
-use headcount_wire::STAYS_OPEN_BIT;
+use headcount_wire::{EncodedRequest, STAYS_OPEN_BIT};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::timeout;
@@ -23,13 +23,18 @@ fn outgoing() -> Outgoing {
     Outgoing { kept: Kept::default(), room: Arc::default(), limit: SECOND * 10 }
 }
 
+fn encoded(bytes: &[u8]) -> EncodedRequest {
+    EncodedRequest { rest: bytes.to_vec().into(), ..EncodedRequest::default() }
+}
+
 /// A request of one byte.
 fn request(is_call: bool) -> (Dial, Answer) {
     let (slots, lane) = (Slots::new(48), Lane { service: "s".into(), peer: None, depth: 0 });
-    let (attempt, _, answer) = Attempt::new("r".into(), Arc::new(slots.try_take(lane, 1).unwrap()));
+    let (attempt, _, answer) =
+        Attempt::new(encoded(b"r"), Arc::new(slots.try_take(lane, 1).unwrap()));
     let (address, instance) = (([127, 0, 0, 1], 1).into(), Instance::from_u64(1).unwrap());
     let keep_alive = is_call.then(|| KeepAlive {
-        ping: "p".into(),
+        ping: encoded(b"p"),
         member: MemberId::of("b"),
         slots,
         dials: unbounded_channel().0.downgrade(),
@@ -80,7 +85,7 @@ async fn only_a_call_outlasts_its_caller_and_only_other_requests_report_a_stall(
 async fn an_upload_waits_three_times_as_long_for_its_reply() {
     for (bytes, seconds) in [(32_768, 10), (32_769, 30)] {
         let (mut dial, _answer) = request(false);
-        (dial.attempt.request, dial.transfer) = (vec![0; bytes].into(), Some(Meter::default()));
+        (dial.attempt.request, dial.transfer) = (encoded(&vec![0; bytes]), Some(Meter::default()));
         assert_eq!(ask_silent_peer(dial).await.0, 2 + seconds);
     }
 }

@@ -42,7 +42,7 @@ impl Request {
                 true => node.try_call_repeatable(&to, &self.service, self.body).await,
                 false => node.try_call(&to, &self.service, self.body).await,
             };
-            answer.map(Vec::from).map_err(of_call)
+            answer.map_err(of_call)
         }))
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn serve(node: Node, service: String) -> PyResult<Source> {
         .map(|(call, reply)| {
             let scope = Scope(call.scope());
             let caller = call.caller.map(|name| name.to_string());
-            (Vec::from(call.body), caller, scope, Reply(ProcessBound::new(reply)))
+            (call.body, caller, scope, Reply(ProcessBound::new(reply)))
         });
     Ok(Source::stream(calls.take_until(async move { node.stopped().await })))
 }

@@ -71,10 +71,11 @@ crates/node/src/rpc
     dial
     pool
     attempt
+    service
     request
     capacity in_flight
-    admission service
-    answer_times backlog progress
+    admission
+    answer_times backlog counts progress
 
 crates/node/src/net/streams
     incoming outgoing

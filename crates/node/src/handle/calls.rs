@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headcount_state::Name;
-use headcount_wire::{CallFailure, Request};
+use headcount_wire::CallFailure;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
@@ -205,8 +205,7 @@ impl Node {
     ) -> BoxedCall<'a, Result<Bytes, CallError>> {
         Box::pin(async move {
             if member != self.name() {
-                let request = Request::Call { service: service.to_owned(), body };
-                return self.requester().ask(member, request, delivery).await;
+                return self.requester().call(member, service, body, delivery).await;
             }
             self.call_own_service(service, body, delivery.deadline).await
         })
@@ -224,7 +223,8 @@ impl Node {
         let call = Call { caller: Name::new(&member).ok(), body, scope: CallScope::current() };
         let answer = self.spawn_handler(service.clone(), call);
         let timer = deadline.map(|deadline| (deadline, self.requester().sleep(deadline)));
-        async move {
+        let (calls, name) = (Arc::clone(&self.requester().calls), service.clone());
+        let result = async move {
             let answer = match timer {
                 None => answer.await,
                 Some((deadline, timer)) => tokio::select! {
@@ -235,6 +235,12 @@ impl Node {
             };
             let answer = answer.map_err(|_| NodeError::Stopped)?;
             answer.map_err(|failure| CallError::Service { member, service, failure })
+        };
+        async move {
+            let counted = calls.outgoing.begin_outgoing(&name);
+            let result = result.await;
+            counted.end(result.as_ref().err());
+            result
         }
     }
 

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_core::Stream;
 use headcount_state::Name;
 use headcount_swim::Member;
-use headcount_wire::Request;
 use tokio::task::JoinSet;
 
 use crate::base::error::{CallError, NodeError};
@@ -115,10 +114,10 @@ impl Node {
                 continue;
             }
             let requester = Arc::clone(&self.inner.requester);
-            let request = Request::Call { service: service.to_owned(), body: body.clone() };
+            let (service, body) = (service.to_owned(), body.clone());
             let delivery = Delivery { deadline: Some(deadline), ..Delivery::default() };
             let call = CallScope::current().run(async move {
-                let result = requester.ask(name.as_str(), request, delivery).await;
+                let result = requester.call(name.as_str(), &service, body, delivery).await;
                 (name, result)
             });
             tasks.spawn_on(boxed(call), self.runtime());

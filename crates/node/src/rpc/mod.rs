@@ -10,6 +10,7 @@ pub(crate) mod attempt;
 mod backlog;
 pub(crate) mod capacity;
 pub(crate) mod client;
+pub(crate) mod counts;
 pub(crate) mod dial;
 pub(crate) mod in_flight;
 pub(crate) mod pool;
@@ -19,6 +20,7 @@ pub(crate) mod service;
 
 use crate::diagnosis::ReportedProblems;
 use capacity::Overload;
+use counts::CallCounts;
 use in_flight::RunningCalls;
 
 /// State that outgoing and incoming calls share.
@@ -26,10 +28,17 @@ use in_flight::RunningCalls;
 pub(crate) struct CallState {
     pub(crate) overload: Overload,
     pub(crate) running: RunningCalls,
+    pub(crate) outgoing: CallCounts,
+    pub(crate) incoming: CallCounts,
 }
 
 impl CallState {
     pub(crate) fn new(problems: &ReportedProblems) -> CallState {
-        CallState { overload: Overload::new(problems), running: RunningCalls::default() }
+        CallState {
+            overload: Overload::new(problems),
+            running: RunningCalls::default(),
+            outgoing: CallCounts::default(),
+            incoming: CallCounts::default(),
+        }
     }
 }

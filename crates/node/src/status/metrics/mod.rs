@@ -16,6 +16,7 @@
 //! # }
 //! ```
 
+mod calls;
 mod counters;
 mod events;
 mod gauges;
@@ -52,6 +53,7 @@ impl Collector for NodeCollector {
         let restarts = ConstCounter::new(self.node.shared().jobs.restarts.load(Relaxed));
         let help = "Starts of jobs after a failure, a panic or a return";
         restarts.encode(describe(&mut encoder, "job_restarts", help, MetricType::Counter)?)?;
+        calls::encode(&mut encoder, &self.node.requester().calls)?;
         counters::encode(&mut encoder, &self.node.stats())
     }
 }

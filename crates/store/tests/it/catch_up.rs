@@ -28,6 +28,8 @@ struct Cluster {
     request_ms: u64,
     /// The announcements of this many members, from the founder on, are lost.
     silent_members: usize,
+    /// What a request to or from the founder takes in addition.
+    founder_request_ms: u64,
     sent: usize,
 }
 
@@ -42,7 +44,15 @@ impl Cluster {
             store
         };
         let stores = (0..).zip(&names).map(start).collect();
-        Cluster { stores, now_ms: 0, under_way: vec![], request_ms: 2, silent_members: 0, sent: 0 }
+        Cluster {
+            stores,
+            now_ms: 0,
+            under_way: vec![],
+            request_ms: 2,
+            silent_members: 0,
+            founder_request_ms: 0,
+            sent: 0,
+        }
     }
 
     /// Gives the founder entries whose gossip is lost.
@@ -74,6 +84,7 @@ impl Cluster {
             }
         }
 
+        let founder = self.stores[0].owner().member;
         for (from, store) in self.stores.iter_mut().enumerate() {
             if store.poll_timeout().is_some_and(|due| due <= now) {
                 store.tick(now);
@@ -85,6 +96,9 @@ impl Cluster {
                         continue;
                     }
                     Output::Tell(..) => 1,
+                    Output::Ask(peer, _) if from == 0 || *peer == founder => {
+                        self.request_ms + self.founder_request_ms
+                    }
                     Output::Ask(..) => self.request_ms,
                 };
                 self.under_way.push((self.now_ms + delay_ms, from, output));
@@ -96,16 +110,21 @@ impl Cluster {
         (self.now_ms..time_ms).for_each(|_| self.step());
     }
 
-    /// Completes the founder. Returns the milliseconds until all members are complete, and checks
-    /// that no member is complete without the founder's entries.
+    /// Completes the founder, and then the other members.
     fn complete(&mut self) -> u64 {
         self.stores[0].set_complete();
+        self.run_until_complete(20_000)
+    }
+
+    /// Returns the milliseconds until all members are complete, and checks that no member is
+    /// complete without the founder's entries.
+    fn run_until_complete(&mut self, limit_ms: u64) -> u64 {
         let (began_ms, entries) = (self.now_ms, self.stores[0].map_len(&map()));
         while !self.stores.iter().all(Store::has_caught_up) {
             self.step();
             let mut complete = self.stores.iter().filter(|store| store.has_caught_up());
             assert!(complete.all(|store| store.map_len(&map()) == entries));
-            assert!(self.now_ms < 20_000, "some members stay incomplete");
+            assert!(self.now_ms < limit_ms, "some members stay incomplete");
         }
         self.now_ms - began_ms
     }
@@ -256,4 +275,19 @@ fn an_announcement_alone_proves_nothing() {
     reader.hear(Time::ZERO, owner.owner().member, &announcement);
     assert!(!reader.has_caught_up() && !reader.is_witness(owner.owner()));
     assert_eq!(reader.catch_up_source(), None);
+}
+
+#[test]
+fn members_that_all_count_as_new_wait_for_the_peer_that_sends_them_entries() {
+    let value = bytes::Bytes::from(vec![7; 60_000]);
+    for (size, seed) in [3, 5].into_iter().flat_map(|size| (0..5).map(move |seed| (size, seed))) {
+        let mut cluster = Cluster::new(size, seed);
+        cluster.founder_request_ms = 1_600 + seed * 200;
+        for key in 0..200 {
+            let value = Some(value.clone());
+            cluster.stores[0].put(Time::ZERO, &map(), key.to_string(), value, None).unwrap();
+        }
+        // The founder's own check has timed out, so no member is complete.
+        cluster.run_until_complete(60_000);
+    }
 }

@@ -8,8 +8,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// Each read has room for this many bytes, so that a small message takes one system call.
 const READ_BYTES_MIN: usize = 1024;
 
-/// The buffer grows in steps of this size, so that a false length prefix cannot cause a large
-/// allocation.
+/// The buffer asks for at most this much room beyond the bytes that have arrived, so that a false
+/// length prefix cannot cause a large allocation.
 const GROWTH_BYTES_MAX: usize = 256 << 10;
 
 /// A shorter message is copied, so that whoever keeps it does not keep a much larger buffer.

@@ -71,9 +71,10 @@ crates/node/src/rpc
     dial
     pool
     attempt
+    in_flight
     service
     request
-    capacity in_flight
+    capacity
     admission
     answer_times backlog counts progress
 

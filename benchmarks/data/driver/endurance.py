@@ -54,16 +54,12 @@ def prepare(stack: ExitStack, program: str, folder: Path) -> list[Agent]:
     progress(f"{ENTRIES:,} entries, {SESSIONS} sessions and {GROUPS:,} groups")
     agents[1].fill(range(ENTRIES))
     for agent in agents:
-        until("the map has spread", partial(has_entries, agent))
+        until("the map has spread", partial(agent.has_entries, ENTRIES))
     for number in range(SESSIONS):
         agents[0].send("PUT", f"/v1/sessions/s{number}", '{"ttl": "1h"}')
     for number in range(GROUPS):
         agents[0].add_group(number)
     return agents
-
-
-def has_entries(agent: Agent) -> bool:
-    return [it["entries"] for it in json.loads(agent.send("GET", "/v1/maps"))] == [ENTRIES]
 
 
 def endure(program: str, folder: Path) -> bool:

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from .endurance import endure
 from .operations import Comparison, Programs, measure_history
+from .restart import print_restarts
 from .timing import Results
 
 REPOSITORY = Path(__file__).resolve().parents[3]
@@ -38,6 +39,7 @@ def arguments() -> argparse.Namespace:
     add("--python", default=sys.executable, metavar="FILE", help="an interpreter that has the package headcount")
     add("--sizes", type=int, choices=[1, 2, 3], default=3, help="how many of the sizes are measured. Default: 3")
     add("--endure", action="store_true", help="runs the largest sizes together for five minutes instead")
+    add("--restart", action="store_true", help="measures restarts with saved maps instead")
     add("--isolated", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
@@ -53,10 +55,11 @@ def build(*target: str) -> str:
 def isolate(args: argparse.Namespace) -> None:
     """Builds the programs. Then starts again with a loopback of its own, as a first process, whose end ends all."""
     programs = ["--headcount", args.headcount or build("--package=headcount-cli")]
-    for tool in ["ip"] if args.endure else ["ip", "etcd", "etcdctl"]:
+    is_comparison = not args.endure and not args.restart
+    for tool in ["ip", "etcd", "etcdctl"] if is_comparison else ["ip"]:
         if not shutil.which(tool):
             sys.exit(f"{tool} is missing: apt install iproute2 etcd-server etcd-client")
-    if not args.endure:
+    if is_comparison:
         if subprocess.call([args.python, "-c", "import headcount"], stderr=subprocess.DEVNULL):
             sys.exit(f"{args.python} lacks the package headcount: pip install ./crates/python, or pass --python")
         programs += ["--rust-member", args.rust_member or build("--package=headcount-lead", "--bench=data")]
@@ -113,4 +116,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
         if args.endure:
             sys.exit(0 if endure(args.headcount, Path(folder)) else 1)
-        compare(Programs(args.headcount, args.rust_member, args.python), Path(folder), args.sizes)
+        if args.restart:
+            print_restarts(args.headcount, Path(folder), ENTRIES[: args.sizes])
+        else:
+            compare(Programs(args.headcount, args.rust_member, args.python), Path(folder), args.sizes)

@@ -93,12 +93,18 @@ def read_until(client: socket.socket, text: bytes) -> None:
 
 
 class Agent(Server):
-    def __init__(self, stack: ExitStack, program: str, folder: Path, number: int, *options: str) -> None:
+    def __init__(
+        self, stack: ExitStack, program: str, folder: Path, number: int, *options: str, waits: bool = True
+    ) -> None:
         self.program, self.gossip = program, f"{HOST}:{7000 + number}"
         addresses = [f"--bind={self.gossip}", f"--http={HOST}:{8000 + number}", "--socket=off"]
         command = [program, "agent", "--plain", f"--name=n{number}", *addresses, *options]
         super().__init__(stack, command, 8000 + number, folder / f"n{number}.log")
-        until("the agent is ready", lambda: self.answers("/readyz"))
+        if waits:
+            until("the agent is ready", lambda: self.answers("/readyz"))
+
+    def has_entries(self, count: int) -> bool:
+        return [it["entries"] for it in json.loads(self.send("GET", "/v1/maps"))] == [count]
 
     def command(self, *arguments: str) -> list[str]:
         return [self.program, *arguments, f"--agent={HOST}:{self.port}"]

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Starts agents on loopback, and prints the memory, CPU time and wake-ups of each while idle. Linux only.
 
-A wake-up is a voluntary context switch of any thread. The target is at most one a second more than a bare node.
+A wake-up is a voluntary context switch of any thread. Without voters, the target is at most one a second more than a
+bare node.
 """
 
 import argparse

@@ -9,6 +9,8 @@ from .servers import HOST, TIMEOUT_S, Agent, key, until
 
 # Traffic is counted for this time after an agent is ready, to include a transfer that begins late.
 AFTER_READY_S = 2
+# A restarted agent takes a younger peer for part of a new cluster, and waits for older peers.
+PEER_AGE_S = 10
 
 
 def loopback_bytes() -> int:
@@ -40,6 +42,7 @@ def measure(program: str, folder: Path, entries: int) -> list[str]:
         until("the agents are ready", lambda: all(agent.answers("/readyz") for agent in agents))
         agents[0].fill(range(entries))
         until("the peer has the map", lambda: agents[1].has_entries(entries))
+        time.sleep(PEER_AGE_S)
 
         cells = []
         for numbers in ([2], [1, 2]):

@@ -34,9 +34,9 @@ were not measured.
 Idle CPU time varies with the machine, so compare figures only within one run. A Headcount node has more timers than a
 kinship node, and wakes more often.
 
-For the published tables, each system had its own command (`--systems NAME`). The six commands started 10 s apart, and
-ran side by side on an otherwise idle machine. The row on stalls had its own commands (`--rows stall --rounds 1
---stalls 10`), which ran side by side on a busy machine.
+For the published tables, each system had its own command (`--systems NAME`), without the row on stalls. The seven
+commands started 10 s apart, and ran side by side on an otherwise idle machine. The row on stalls had its own commands
+(`--stalls 4`), which ran side by side on a busy machine.
 """
 
 import asyncio

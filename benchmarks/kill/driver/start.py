@@ -1,6 +1,6 @@
 """Measures the start of a whole cluster through one seed.
 
-The figures for 400 processes in docs/measurements/kill.md are medians of five alternating rounds. They have these
+The figures for 400 processes in docs/measurements/kill.md are medians of three alternating rounds. They have these
 causes:
 
 - Each Headcount member gossips the joins. It opens TCP connections to join, to check the ports of its changing

@@ -11,3 +11,4 @@ mod room;
 mod saved;
 mod sources;
 mod store;
+mod suppliers;

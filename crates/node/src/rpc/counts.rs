@@ -15,8 +15,8 @@ const OTHER_SERVICES: &str = "(other)";
 /// At most this many services are counted by name.
 const SERVICES_MAX: usize = 64;
 
-/// A service that this node has called without reaching a handler gets a name only while fewer
-/// names are in use. So wrong names leave room for the services that exist.
+/// Once this many names are in use, an outgoing call adds a name only if a handler has answered
+/// it. So wrong names leave room for the services that exist.
 const UNPROVEN_SERVICES_MAX: usize = SERVICES_MAX / 2;
 
 const NAME_BYTES_MAX: usize = 128;
@@ -60,7 +60,7 @@ pub(crate) struct CountedCall<'a> {
     counts: &'a CallCounts,
     service: &'a str,
     began: Instant,
-    /// The number of names up to which the service gets a name.
+    /// A new service is counted by name only while fewer names than this are in use.
     names_max: usize,
     error: Option<ErrorKind>,
 }

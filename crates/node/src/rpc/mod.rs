@@ -2,7 +2,8 @@
 //!
 //! An outgoing request starts in [`client`], and waits for a slot in its *lane* ([`admission`]).
 //! Each [`attempt`] to send it uses an idle connection from the [`pool`], or a new connection
-//! ([`dial`]). The receiver of a call runs the handler of a [`service`].
+//! ([`dial`]). The receiver of a call runs the handler of a [`service`]. Both ends record
+//! the call in their [`counts`].
 
 pub(crate) mod admission;
 mod answer_times;

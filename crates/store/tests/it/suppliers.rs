@@ -1,7 +1,5 @@
 //! The proofs that a member needs while no peer is complete.
 
-#![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
-
 use headcount_state::{MemberId, Time};
 use headcount_store::{Held, Item, Limits, MapName, Message, Output, SharedEntry, Store, Update};
 

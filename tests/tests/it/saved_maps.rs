@@ -104,6 +104,24 @@ fn the_maps_leave_as_much_room_free_as_their_file_takes() {
     });
 }
 
+#[test]
+fn maps_that_are_overwritten_stay_saved_on_a_disk_of_over_three_times_their_size() {
+    let name = "maps_that_are_overwritten_stay_saved_on_a_disk_of_over_three_times_their_size";
+    in_namespace(name, |namespace| {
+        namespace.small_run_directory(3_300);
+        let a = start("a", Path::new("/run"), &[]);
+        // Small steps, and then steps that each take all the spare room.
+        for (round, count) in [20].into_iter().chain([1; 30]).chain([15; 5]).enumerate() {
+            put(&a, 0..count, 50_000);
+            let saved = a.send("PUT", "/v1/maps/m/round?wait=true", &round.to_string());
+            assert_eq!(saved.0, 204, "round {round}\n{}", a.log());
+        }
+        a.kill();
+        let a = start("a", Path::new("/run"), &[]);
+        assert_eq!(a.request("GET", "/v1/maps/m/round", ""), (200, "35".to_owned()));
+    });
+}
+
 /// Runs the manual's script in a folder.
 fn recipe(step: &str, agent: &Agent, folder: &Path) -> Output {
     let manual = include_str!("../../../docs/state.md");

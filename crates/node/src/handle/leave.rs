@@ -81,7 +81,8 @@ impl Node {
     ///    shared maps to eight, for up to 1.5 s. It also waits for a peer to confirm the last
     ///    [`Node::evict`] or similar change.
     /// 4. If no peer that stays has all entries by then, it hands them to one that answers, until 3 s
-    ///    before the deadline. A serving node is [not serving](Serving::NotServing) from then on.
+    ///    before the deadline. A serving node is [not serving](Serving::NotServing) from then on. Saved
+    ///    maps that no peer has checked yet are handed over after that check.
     /// 5. It announces the departure, and waits until enough peers have acknowledged.
     /// 6. It waits until all handlers have finished and 250 ms have passed without a new service
     ///    call. A node that has never received a call skips this step. Steps 2 and 6 together wait

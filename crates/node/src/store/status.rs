@@ -37,6 +37,12 @@ impl Status {
         self.saved_copy == SavedCopy::Released
     }
 
+    /// Whether the saved copy is withheld, and may be the only one.
+    pub(super) fn may_withhold_only_copy(&self) -> bool {
+        let SavedCopy::Withheld { is_shown } = self.saved_copy else { return false };
+        is_shown || self.found != Found::RunningCluster
+    }
+
     /// Whether the store has its cluster's data at this moment, as far as this node can know.
     pub(super) fn is_current(&self) -> bool {
         self.is_synchronized && self.is_released() && !self.has_doubt

@@ -76,7 +76,7 @@ impl Node {
     ///    1.5 s.
     /// 2. It waits for running [service handlers](Node::serve), for at most a quarter of the deadline.
     ///    After a drain, it also waits for 250 ms without a new call. **Then writes to
-    ///    [shared maps](Store::map) fail.**
+    ///    [shared maps](Store::map) fail**, also if the leave is cancelled.
     /// 3. It delivers its keys and [messages](Store::publish) to all live members, and the entries of
     ///    shared maps to eight, for up to 1.5 s. It also waits for a peer to confirm the last
     ///    [`Node::evict`] or similar change.
@@ -89,9 +89,10 @@ impl Node {
     ///    about as long as one handler may take, at most.
     ///
     /// A healthy leave takes a few round trips. Silent peers get 3 s in all, or one detection time
-    /// more to confirm a message. So **pass a long deadline**, such as an agent's 33 s, but a shorter
-    /// one than your supervisor allows: Docker kills after 10 s. Pass at least four times your slowest
-    /// handler's time. The method does not wait for the calls that your own tasks make.
+    /// more to confirm a message. Only a slow peer that answers gets more. So **pass a long deadline**,
+    /// such as an agent's 33 s, but a shorter one than your supervisor allows: Docker kills after 10 s.
+    /// Pass at least four times your slowest handler's time. The method does not wait for the calls that
+    /// your own tasks make.
     ///
     /// Peers must confirm the keys of the last three protocol periods, and get one period for that.
     /// Older keys are normally assumed to have arrived by gossip; call [`Store::spread`] first to have
@@ -178,7 +179,7 @@ impl Node {
 
     /// Also returns how much of the `patience` this has used up.
     async fn deliver_writes(&self, patience: Duration, time_left: Duration) -> (Outcome, Duration) {
-        let (store, began) = (self.store(), Instant::now());
+        let (store, began, began_at) = (self.store(), Instant::now(), self.now());
         let spare_time = time_left.saturating_sub(patience);
         let may_go_on = !spare_time.is_zero() && store.is_member();
         let mut calls = if may_go_on { store.call_nearest_peers() } else { JoinSet::new() };
@@ -190,17 +191,26 @@ impl Node {
 
         if may_go_on && flushed.maps != Holder::Staying {
             let time = patience.saturating_sub(STEP_TIME_MIN + waited);
-            match timeout(time.min(spare_time), next_answer(&mut calls)).await {
+            let mut answer = timeout(time.min(spare_time), next_answer(&mut calls)).await;
+            let silent_for = began.elapsed();
+            // A call takes three round trips, so a distant peer has not answered yet.
+            if answer.is_err() && store.has_heard_host_since(began_at) {
+                answer = timeout(spare_time_left(), next_answer(&mut calls)).await;
+            }
+            match answer {
                 Ok(Some(peer)) => {
                     flushed = self.hand_over_slowly(peer, calls, flushed, spare_time_left()).await;
                 }
-                _ => waited = began.elapsed(),
+                _ => waited = silent_for,
             }
         }
         if may_go_on && !flushed.keys {
             // A peer that has died is declared failed meanwhile.
-            let time = self.parameters().detection_time.saturating_sub(flush_end.elapsed());
-            if store.flush_messages(time.min(spare_time_left())).await {
+            let silence = self.parameters().detection_time;
+            let time = silence.saturating_sub(flush_end.elapsed()).min(spare_time_left());
+            if store.flush_messages(time).await
+                || store.flush_messages_to_slow_peers(silence, spare_time_left()).await
+            {
                 flushed.keys = store.flush_keys_and_messages(Duration::ZERO).await;
             }
         }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use headcount::store::{Published, SharedMap};
 use headcount::testing::Cluster;
-use headcount::{Node, Serving};
+use headcount::{Node, Serving, keys};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::Level;
 
@@ -110,6 +110,37 @@ async fn a_message_reaches_a_peer_that_stalls_for_three_seconds() {
         cluster.thaw("n1");
     });
     assert!(is_delivered && timeout(SECOND, messages.next()).await.is_ok());
+}
+
+/// Two encrypted nodes with a round trip of a second.
+async fn distant_pair() -> Cluster {
+    let (mut cluster, key) = (Cluster::new(0), keys::generate().expect("a key").to_text());
+    for name in ["n0", "n1"] {
+        cluster.add(name, |it| it.keys(&key)).await;
+    }
+    sleep(SETTLE).await;
+    cluster.delay(SECOND / 2, ["n0", "n1"], ["n0", "n1"]);
+    sleep(SETTLE).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_distant_peer_does_not_count_as_silent_and_gets_the_entries() {
+    let mut cluster = distant_pair().await;
+    let node = cluster.node("n0");
+    (0..50).for_each(|key| map(node).put(key.to_string(), vec![7; 2_000]).unwrap());
+    assert!(leave(node).await);
+    cluster.kill("n0").await;
+    assert_eq!(map(cluster.node("n1")).len(), 50);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_answers_gets_more_than_a_detection_time_for_the_messages() {
+    let cluster = distant_pair().await;
+    let node = cluster.node("n0");
+    (0..15).for_each(|_| node.store().publish("topic", vec![7; 60_000]).unwrap());
+    let (is_delivered, time) = timed_leave(node).await;
+    assert!(is_delivered && time > SECOND * 7, "{time:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -78,6 +78,51 @@ async fn a_moved_host_is_not_taken_back_while_its_new_seed_is_slow() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_moved_host_does_not_merge_the_clusters_when_its_new_seeds_restart_in_turn() {
+    let mut cluster = after_the_leave(0).await;
+    let first = cluster.node("new").address();
+    let seeds = [first, add(&mut cluster, "next", "next", &[first]).await.address()];
+    sleep(SECOND).await;
+    add(&mut cluster, "host", "host", &seeds).await;
+    for name in ["new", "next"] {
+        sleep(SECOND * 5).await;
+        stop(&mut cluster, name).await;
+        add(&mut cluster, name, name, &seeds).await;
+    }
+    sleep(SECOND * 60).await;
+    assert_eq!(live(cluster.node("new")), ["host", "new", "next"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn seeds_that_restart_together_are_taken_back_by_members_without_a_live_seed() {
+    for (random_seed, gap) in (0..).zip([Duration::ZERO, SECOND / 100, SECOND / 5]) {
+        let mut cluster = Cluster::new(random_seed);
+        let first = add(&mut cluster, "a", "a", &[]).await.address();
+        let seeds = [first, add(&mut cluster, "b", "b", &[first]).await.address()];
+        let joined = add(&mut cluster, "c", "c", &[]).await;
+        assert!(joined.join(seeds, SECOND).await.joined());
+        joined.store().map("m", None).put("k", "v").unwrap();
+        sleep(SECOND * 5).await;
+
+        // The seeds find each other before the first ping arrives.
+        stop(&mut cluster, "a").await;
+        stop(&mut cluster, "b").await;
+        cluster.cut(["a", "b"], ["c"]);
+        for name in ["b", "a"] {
+            add(&mut cluster, name, name, &seeds).await;
+            sleep(gap).await;
+        }
+        sleep(SECOND).await;
+        cluster.heal();
+        sleep(SECOND * 5).await;
+        for node in cluster.nodes() {
+            assert_eq!(live(node), ["a", "b", "c"], "{gap:?}");
+            assert!(node.store().map("m", None).get("k").is_some(), "{gap:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_whose_seed_is_silent_is_taken_back_also_with_a_local_worker() {
     for has_worker in [false, true] {
         let mut cluster = after_the_leave(0).await;

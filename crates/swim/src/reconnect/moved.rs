@@ -6,12 +6,15 @@
 //!   - Why: The node has the cluster that its configuration names. Other peers prove nothing, because a
 //!     host may restart together with a member whose seed it is.
 //!   - Test: `a_moved_host_does_not_merge_two_clusters_with_live_seeds`.
+//! - The seeds count only once the node has met one that is older than itself.
+//!   - Why: Seeds that list each other may have restarted together. Then the oldest one answers.
+//!   - Test: `seeds_that_restart_together_are_taken_back_by_members_without_a_live_seed`.
 //! - It also does so until its seeds are looked up, and then briefly while one of them has not failed.
 //!   - Why: The former cluster's ping can arrive before the seed's answer.
 //!   - Test: `a_moved_host_is_not_taken_back_while_its_new_seed_is_slow`.
 //!
-//! Seeds that list only each other and restart together look like moved hosts. Only an operator knows
-//! the difference, so the node reports who keeps looking for it.
+//! A host that restarts with a new cluster's seed by mistake looks moved. Only an operator knows the
+//! difference, so the node reports who keeps looking for it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -80,11 +83,19 @@ impl Reconnect {
         self.search.filter(|search| now < search.latest + SEARCH_TIME)
     }
 
-    fn relies_on_seeds(&self, cx: &Context<'_>) -> bool {
+    fn relies_on_seeds(&mut self, cx: &Context<'_>) -> bool {
         let Some(looked_up) = self.looked_up else { return true };
+        let own_generation = cx.table.own_life().generation;
+        let is_older = |member| {
+            let claim = cx.table.latest_claim(member).filter(|_| cx.peers.contains(member));
+            claim.is_some_and(|claim| claim.life().generation < own_generation)
+        };
+        let has_older_seed = self.configured().filter_map(|seed| seed.member).any(is_older);
+        self.has_met_older_seed |= has_older_seed;
+
         let is_early = cx.now < looked_up + SEED_ANSWER_TIME;
         self.configured().any(|seed| match seed.member {
-            Some(member) => cx.peers.contains(member),
+            Some(member) => self.has_met_older_seed && cx.peers.contains(member),
             None => is_early && seed.failures.is_none(),
         })
     }

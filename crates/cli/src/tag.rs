@@ -12,6 +12,8 @@ const IN_QUERY: &AsciiSet =
 pub(crate) enum Place {
     Flag,
     Word,
+    /// A list in a configuration file.
+    File,
     Query,
 }
 
@@ -20,6 +22,7 @@ impl Place {
         let (spell, separator): (fn(&str) -> String, &str) = match self {
             Place::Flag => (|tag| format!("--tag {}", word(tag)), " "),
             Place::Word => (word, " "),
+            Place::File => return format!("{tags:?}"),
             Place::Query => (|tag| format!("tag={}", utf8_percent_encode(tag, IN_QUERY)), "&"),
         };
         Vec::from_iter(tags.iter().map(|tag| spell(tag))).join(separator)
@@ -34,6 +37,11 @@ pub(crate) fn of_flag(text: &str) -> Result<(String, String), String> {
 /// Parses a tag that follows no flag.
 pub(crate) fn of_word(text: &str) -> Result<(String, String), String> {
     unchecked(text).and_then(|tag| check_key(&tag.0).map(|()| tag))
+}
+
+/// Parses an item of a list in a configuration file.
+pub(crate) fn of_file(text: &str) -> Result<(String, String), String> {
+    parse(text, Place::File).and_then(|tag| check_key(&tag.0).map(|()| tag))
 }
 
 /// Parses a tag whose key may be reserved, as in a filter.
@@ -161,7 +169,7 @@ pub(crate) fn ambiguity(text: &str, place: Place) -> Option<String> {
     let tags = match place {
         // A program encodes the blanks of one value, and does not quote them.
         Place::Query => group(split(text::clean(text))),
-        Place::Flag | Place::Word => separate(text::clean(text)),
+        Place::Flag | Place::Word | Place::File => separate(text::clean(text)),
     };
     if tags.len() > 1
         && text.trim().starts_with(['"', '\''])

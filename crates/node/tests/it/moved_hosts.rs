@@ -83,12 +83,15 @@ async fn a_moved_host_does_not_merge_the_clusters_when_its_new_seeds_restart_in_
     let first = cluster.node("new").address();
     let seeds = [first, add(&mut cluster, "next", "next", &[first]).await.address()];
     sleep(SECOND).await;
+    // The first ping of the old cluster arrives when all seeds are younger than the host.
+    cluster.cut(["host"], ["old", "peer"]);
     add(&mut cluster, "host", "host", &seeds).await;
     for name in ["new", "next"] {
         sleep(SECOND * 5).await;
         stop(&mut cluster, name).await;
         add(&mut cluster, name, name, &seeds).await;
     }
+    cluster.heal();
     sleep(SECOND * 60).await;
     assert_eq!(live(cluster.node("new")), ["host", "new", "next"]);
 }

@@ -83,8 +83,7 @@ impl Reconnect {
         self.search.filter(|search| now < search.latest + SEARCH_TIME)
     }
 
-    fn relies_on_seeds(&mut self, cx: &Context<'_>) -> bool {
-        let Some(looked_up) = self.looked_up else { return true };
+    pub(super) fn look_for_older_seed(&mut self, cx: &Context<'_>) {
         let own_generation = cx.table.own_life().generation;
         let is_older = |member| {
             let claim = cx.table.latest_claim(member).filter(|_| cx.peers.contains(member));
@@ -92,7 +91,11 @@ impl Reconnect {
         };
         let has_older_seed = self.configured().filter_map(|seed| seed.member).any(is_older);
         self.has_met_older_seed |= has_older_seed;
+    }
 
+    fn relies_on_seeds(&mut self, cx: &Context<'_>) -> bool {
+        let Some(looked_up) = self.looked_up else { return true };
+        self.look_for_older_seed(cx);
         let is_early = cx.now < looked_up + SEED_ANSWER_TIME;
         self.configured().any(|seed| match seed.member {
             Some(member) => self.has_met_older_seed && cx.peers.contains(member),

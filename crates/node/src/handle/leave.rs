@@ -206,11 +206,8 @@ impl Node {
         }
         if may_go_on && !flushed.keys {
             // A peer that has died is declared failed meanwhile.
-            let silence = self.parameters().detection_time;
-            let time = silence.saturating_sub(flush_end.elapsed()).min(spare_time_left());
-            if store.flush_messages(time).await
-                || store.flush_messages_to_slow_peers(silence, spare_time_left()).await
-            {
+            let time = self.parameters().detection_time.saturating_sub(flush_end.elapsed());
+            if store.flush_messages_slowly(time, spare_time_left()).await {
                 flushed.keys = store.flush_keys_and_messages(Duration::ZERO).await;
             }
         }
@@ -237,6 +234,7 @@ impl Node {
                 // Fails only if this node is no member any more.
                 let _ = self.set_serving(Serving::NotServing).await;
             }
+            store.await_check().await;
             let answered = std::iter::from_fn(|| calls.try_join_next()).flatten().flatten();
             for peer in std::iter::once(first).chain(answered) {
                 flushed.maps = flushed.maps.max(store.hand_over_to_one(peer).await);

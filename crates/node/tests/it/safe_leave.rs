@@ -144,6 +144,16 @@ async fn a_peer_that_answers_gets_more_than_a_detection_time_for_the_messages() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_peer_that_is_heard_but_answers_no_request_counts_as_silent() {
+    let cluster = Cluster::start(3).await;
+    sleep(SETTLE).await;
+    cluster.cut_one_way(["n0"], ["n1", "n2"]);
+    cluster.node("n0").store().publish("topic", "v").unwrap();
+    let (is_delivered, time) = timed_leave(cluster.node("n0")).await;
+    assert!(!is_delivered && time <= SECOND * 8, "{time:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_map_refuses_writes_once_the_leave_hands_it_over() {
     let cluster = Cluster::start(2).await;
     let node = cluster.node("n0");

@@ -107,3 +107,19 @@ async fn hosts_that_leave_together_do_not_wait_for_the_check_of_their_saved_maps
         assert!(began.elapsed() < SECOND, "{:?} with a gap of {gap:?}", began.elapsed());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_stops_waiting_for_the_check_if_the_peers_fall_silent() {
+    let mut hosts = Hosts::new(&["a", "b", "c"]).await;
+    hosts.write("a", "p=1").await;
+    hosts.stop(&["a", "b", "c"]).await;
+    hosts.start(&["a", "b", "c"]).await;
+    sleep(SECOND / 2).await;
+    let began = Instant::now();
+    let (leave, ()) = tokio::join!(hosts.cluster.node("a").leave(AGENT_LEAVE), async {
+        sleep(SECOND / 2).await;
+        hosts.cluster.cut(["a"], ["b", "c"]);
+    });
+    // Docker kills after 10 s.
+    assert!(!leave.writes_delivered && began.elapsed() < SECOND * 9, "{:?}", began.elapsed());
+}

@@ -174,6 +174,22 @@ async fn a_large_entry_is_sent_again_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_voter_catches_up_over_a_link_that_is_too_slow_for_all_its_missing_entries_at_once() {
+    let cluster = Cluster::start(&ABC).await;
+    let leader = cluster.leader().await;
+    let follower = ABC.into_iter().find(|name| **name != leader).unwrap();
+    cluster.cut(follower);
+    for group in 0..30 {
+        let order = Order::Set("k".to_owned(), "v".repeat(4_000));
+        cluster.voter(&leader).unwrap().order(&format!("g{group}"), &order).await.unwrap();
+    }
+    cluster.limit_rate(8_000);
+    cluster.heal();
+    sleep(Duration::from_secs(300)).await;
+    assert_eq!(cluster.voter(follower).unwrap().groups().len(), 30);
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_request_outlasts_the_silent_death_of_the_raft_leader_again_and_again() {
     let cluster = Cluster::start(&ABC).await;
     let (client, referee, x) = (cluster.client("d"), Referee::default(), claim("g", "x", 1));

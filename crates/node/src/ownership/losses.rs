@@ -143,3 +143,29 @@ impl Absences {
         false
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::testing::Cluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_absence_counts_from_its_first_event() {
+        let mut cluster = Cluster::start(3).await;
+        let node = cluster.node("n0").clone();
+        let alive = node.member("n2").unwrap();
+        cluster.freeze("n2").await;
+        cluster.until(|| node.member("n2").unwrap().status() == Status::Failed).await;
+        let failed = node.member("n2").unwrap();
+
+        let events = Events::new(node.shared().subscribe(), Arc::clone(node.shared()));
+        let mut absences = Absences::new(events, Duration::from_secs(30));
+        let began = Instant::now();
+        let returns = [(0, &failed), (20, &failed), (35, &alive)].map(|(seconds, peer)| {
+            absences.follow(peer, began + Duration::from_secs(seconds), Duration::ZERO)
+        });
+        assert_eq!(returns, [false, false, true]);
+    }
+}

@@ -1,6 +1,6 @@
 //! What `{:?}` shows of handles and snapshots.
 
-use std::future::pending;
+use std::future::{pending, ready};
 use std::time::Duration;
 
 use headcount::testing::Cluster;
@@ -31,4 +31,12 @@ async fn a_snapshot_shows_each_member_and_the_view_id() {
     let shown = format!("{members:?}");
     assert!(shown.contains(&format!("live: 2, view_id: {}", members.view_id())), "{shown}");
     assert!(members.iter().all(|member| shown.contains(&format!("{member:?}"))), "{shown}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owned_map_shows_its_length_and_a_value_itself() {
+    let cluster = Cluster::start(1).await;
+    let map = cluster.node("n0").watch_ownership(|_| true).into_map();
+    let value = map.get_or_load("k", || ready(Ok::<_, String>(7))).await.unwrap();
+    assert_eq!(format!("{map:?} {value:?}"), "OwnedMap { len: 1, .. } 7");
 }

@@ -1,7 +1,9 @@
 //! A saved copy that is withheld.
 
-use headcount_state::Time;
-use headcount_store::{Limits, MapName, Output, SavedCopy, SavedEntries, Store};
+use headcount_state::{MemberId, Time};
+use headcount_store::{
+    ChangedKeys, HandOver, Limits, MapName, Message, Output, SavedCopy, SavedEntries, Store,
+};
 
 use crate::pair::{pair, set_member, store};
 
@@ -45,5 +47,70 @@ fn an_empty_member_does_not_catch_up_with_one_that_only_waits_for_its_check() {
         }
         assert_eq!((owner.has_caught_up(), reader.has_caught_up()), (true, false));
         assert_eq!(reader.entry(&map, "k"), None);
+    }
+}
+
+fn map() -> MapName {
+    MapName { name: "m".into(), lifetime_s: 0 }
+}
+
+/// A store that withholds a copy with `values` entries and then `deletions` tombstones, each a millisecond
+/// later than the last.
+#[expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
+fn withholding(values: u64, deletions: u64, limits: Limits) -> (Store, SavedEntries) {
+    let mut earlier = store("owner", 2, limits);
+    for key in 0..values + deletions {
+        let value = (key < values).then(|| "v".into());
+        earlier.put(Time::from_millis(key + 1), &map(), key.to_string(), value, None).unwrap();
+    }
+    let (mut owner, mut saved) = (store("owner", 1, limits), SavedEntries::default());
+    let mut position = earlier.log_start();
+    while earlier.is_ahead_of(position) {
+        saved.replay(&owner, earlier.log_page(&mut position, true).unwrap());
+    }
+    while saved.restore_page(&mut owner, Time::ZERO, false) {}
+    owner.set_saved_copy(SavedCopy::Withheld { is_shown: false });
+    (owner, saved)
+}
+
+#[test]
+fn the_values_and_the_deletions_of_a_copy_are_counted_apart() {
+    let (owner, saved) = withholding(3, 2, Limits::default());
+    let values = HandOver::of_withheld(&owner, u64::MAX).unwrap();
+    let deletions = HandOver::of_withheld_deletions(&owner).unwrap();
+    assert_eq!((saved.restored, values.unlisted_len(), deletions.unlisted_len()), (3, 3, 2));
+}
+
+#[test]
+fn a_member_without_the_data_tells_at_most_the_time_of_its_copy_as_its_horizon() {
+    let (mut owner, _) = withholding(50, 200, Limits { shared_bytes: 40_000, ..Limits::default() });
+    assert!(owner.horizon_ms() > 20);
+    owner.set_saved_ms(20);
+    let mut reply = Message::default();
+    owner.tell_horizon(false, &mut reply);
+    assert_eq!((owner.saved_ms(), reply.horizon_ms, reply.is_complete), (20, Some(20), false));
+}
+
+#[test]
+fn a_reader_never_learns_the_key_of_a_hidden_entry_that_is_dropped() {
+    let (mut owner, _) = withholding(1, 0, Limits::default());
+    let mut changed = ChangedKeys::new(&owner, map(), "");
+    let mut entries = HandOver::of_withheld(&owner, u64::MAX).unwrap();
+    let id = entries.next_request(&owner, None).unwrap().held[0].item.id();
+    assert_eq!(owner.drop_withheld(&[id]), 1);
+    assert_eq!(changed.read(&owner), Some(Vec::new()));
+}
+
+#[test]
+fn the_first_full_pull_is_divided_among_the_peers_unless_a_large_copy_is_withheld() {
+    for (values, asked) in [(10, 2), (1_000, 1)] {
+        let (mut owner, _) = withholding(values, 0, Limits::default());
+        for peer in ["a", "b"] {
+            set_member(&mut owner, peer, 1, true);
+        }
+        let too_different = Message { more: true, is_complete: true, ..Message::default() };
+        owner.hear(Time::ZERO, MemberId::of("a"), &too_different);
+        let outputs = std::iter::from_fn(|| owner.poll_output());
+        assert_eq!(outputs.filter(|it| matches!(it, Output::Ask(..))).count(), asked, "{values}");
     }
 }

@@ -112,3 +112,23 @@ impl Reader {
         history.first += count;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Cluster;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_came_and_went_within_one_step_voids_only_its_own_keys() {
+        let cluster = Cluster::start(2).await;
+        let node = cluster.node("n0");
+        let with_peer = node.watch_ownership(|_| true).next().await.unwrap();
+        let present = node.watch_ownership(|it| it.name() == "n0").next().await.unwrap();
+        let steps = vec![Step { kept: Some(with_peer.clone()), present }];
+        let history = History { steps, ..History::default() };
+        for key in (0..32).map(|key| key.to_string()) {
+            let expected = if with_peer.owns(&key) { Standing::Kept(1) } else { Standing::Void };
+            assert!(history.follow(&key, Standing::Kept(0)) == expected, "{key}");
+        }
+    }
+}

@@ -279,6 +279,26 @@ async fn with_a_quorum_a_silent_member_keeps_its_keys_for_a_detection_time_after
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_map_that_begins_in_a_minority_waits_a_detection_time_for_the_keys_of_failed_members() {
+    let (mut cluster, [first, ..]) = maps_with_quorum(0).await;
+    let key = key_of(&first, "e");
+    cluster.freeze("e").await;
+    sleep(SECOND * 20).await;
+    cluster.cut(["a"], ["b", "c", "d"]);
+    sleep(SECOND * 20).await;
+    let node = cluster.node("a");
+    let map = node.watch_ownership(|_| true).require_quorum().into_map::<u64>();
+    assert!(!map.takes_requests());
+
+    cluster.heal();
+    cluster.until(|| map.takes_requests()).await;
+    sleep(SECOND * 3).await;
+    assert!(map.owner(&key).is_none());
+    sleep(SECOND * 10).await;
+    assert!(map.owner(&key).is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_keys_of_a_crashed_member_move_at_once_even_with_a_quorum() {
     let (mut cluster, [map, ..]) = maps_with_quorum(0).await;
     let key = key_of(&map, "e");

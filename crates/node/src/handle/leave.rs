@@ -188,6 +188,7 @@ impl Node {
             tokio::join!(store.flush(time), store.save_within(time), self.share_change(time));
         let (mut waited, flush_end) = (began.elapsed(), Instant::now());
         let spare_time_left = || spare_time.saturating_sub(flush_end.elapsed());
+        let mut messages_since = flush_end;
 
         if may_go_on && flushed.maps != Holder::Staying {
             let time = patience.saturating_sub(STEP_TIME_MIN + waited);
@@ -200,13 +201,14 @@ impl Node {
             match answer {
                 Ok(Some(peer)) => {
                     flushed = self.hand_over_slowly(peer, calls, flushed, spare_time_left()).await;
+                    messages_since = Instant::now();
                 }
                 _ => waited = silent_for,
             }
         }
         if may_go_on && !flushed.keys {
             // A peer that has died is declared failed meanwhile.
-            let time = self.parameters().detection_time.saturating_sub(flush_end.elapsed());
+            let time = self.parameters().detection_time.saturating_sub(messages_since.elapsed());
             if store.flush_messages_slowly(time, spare_time_left()).await {
                 flushed.keys = store.flush_keys_and_messages(Duration::ZERO).await;
             }
@@ -244,6 +246,7 @@ impl Node {
             }
         };
         let _ = timeout(time, hand_over).await;
+        store.end_hand_over();
         // The transfers may have held up the confirmations.
         let time = KEYS_TIME.min(time.saturating_sub(began.elapsed()));
         Flushed { keys: flushed.keys || store.flush_keys_and_messages(time).await, ..flushed }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use headcount::store::Batch;
+use headcount::store::{Batch, Published};
 use headcount::testing::Cluster;
 use headcount::{Node, Serving};
 use tokio::time::{Instant, sleep, timeout};
@@ -143,6 +143,22 @@ async fn a_hand_over_finishes_if_its_deadline_allows() {
     fill(&nodes[1], 40);
     assert!(nodes[1].leave(secs(60)).await.writes_delivered);
     assert_eq!(entries(&nodes[0]), 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_messages_follow_a_long_hand_over_with_any_deadline_that_allows_it() {
+    for deadline in [secs(33), Duration::MAX] {
+        let network = FaultyNetwork::new();
+        let nodes = network.cluster(2).await;
+        let mut messages = nodes[0].store().subscribe("topic");
+        slow_down(&network, 1);
+        fill(&nodes[1], 25);
+        (0..8).for_each(|_| nodes[1].store().publish("topic", vec![7; 60_000]).unwrap());
+        assert!(nodes[1].leave(deadline).await.writes_delivered, "{deadline:?}");
+        for _ in 0..8 {
+            assert!(matches!(messages.next().await, Some(Published::Message { .. })));
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 
 use headcount_fuzz::seed;
 use headcount_fuzz::wire::{CLUSTER, framed, frames, requests};
-use headcount_wire::{self as wire, AttributesPool, FrameMessage, Request, ViewMessage};
+use headcount_wire::{self as wire, AttributesPool, FrameMessage, Operation, Request, ViewMessage};
 
 libfuzzer_sys::fuzz_target!(
     init: seed("stream", [frames(), requests()].concat()),
@@ -19,6 +19,14 @@ fn check(input: &[u8]) {
     if let Ok((header, request)) = Request::decode(input) {
         let encoded = request.encode(CLUSTER, &header);
         assert_eq!(Request::decode(&encoded[wire::REQUEST_HEAD_BYTES..]), Ok((header, request)));
+    }
+    if let Some(operation) = Operation::decode_request(input) {
+        let encoded = operation.clone().encode_request(CLUSTER);
+        let decoded = Operation::decode_request(&encoded[wire::REQUEST_HEAD_BYTES..]);
+        assert_eq!(decoded, Some(operation));
+    }
+    if let Ok(reply) = Operation::decode_reply(input) {
+        assert_eq!(Operation::decode_reply(&reply.encode_reply()), Ok(reply));
     }
     if let Ok(message) = wire::decode_store_message(input) {
         assert_eq!(wire::decode_store_message(&wire::encode_store_message(&message)), Ok(message));

@@ -22,7 +22,8 @@ use crate::base::task::boxed;
 /// **This is not a lock.** Two nodes can hold a key at each move, and throughout a partition without
 /// a [required quorum](OwnershipChanges::require_quorum). So writes to a database must be
 /// conditional. A value that is loaded while the member lists differ can miss the other owner's last
-/// writes.
+/// writes. So can an older value, if a member is undrained just after being cut off: that member holds
+/// keys until its quorum lease ends, and this node does not learn of it.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

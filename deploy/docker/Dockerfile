@@ -1,4 +1,4 @@
-# docker build --tag headcount:0.3.0 --file deploy/docker/Dockerfile .
+# docker build --tag headcount:0.4.0 --file deploy/docker/Dockerfile .
 # With a prebuilt ./headcount, as in a release's tarball, add: --target prebuilt
 FROM rust:1.100-slim-trixie AS build
 # For deploy/notices.py. Any version will do.

@@ -78,7 +78,6 @@ pub const BUILT_IN_SCENARIOS: &[(&str, &str)] = scenarios![
     "mass-restart-rolling",
     "metadata-size",
     "metadata-size-large",
-    "moved-host",
     "mtu-black-hole",
     "namesakes",
     "namesakes-partition",

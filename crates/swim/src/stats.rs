@@ -18,8 +18,8 @@ pub struct Stats {
     pub stream_bytes_sent: u64,
     /// Bytes received on streams, without length prefixes.
     pub stream_bytes_received: u64,
-    /// Messages dropped because they came from another cluster, or from an unknown process that
-    /// may belong to one.
+    /// Messages dropped because they came from another cluster, or from an unknown process at the
+    /// address of a member that has left.
     pub foreign_rejected: u64,
     /// Messages dropped because they were malformed or damaged.
     pub malformed_rejected: u64,

@@ -33,7 +33,7 @@ const FIRST: [&str; 15] = [
 const TOPICS: [(&str, &str); 10] = [
     ("Crashes", "blast-radius crash survivors will zombies"),
     ("Partitions", "bridge cut heal reconnect ring zone"),
-    ("Joins and seeds", "bootstrap discovery foreign ghost join load-balanced moved seeds"),
+    ("Joins and seeds", "bootstrap discovery foreign ghost join load-balanced seeds"),
     (
         "Leaves, restarts and name conflicts",
         "leave mass-restart namesakes replaced restart same-name",

@@ -109,7 +109,6 @@ kinds! {
     notes {
         NoSeed => "no_seed",
         UnheardSeed => "unheard_seed",
-        FormerCluster => "former_cluster",
         StaleTicket => "stale_ticket",
         VoterLeft => "voter_left",
         DoubtfulFile => "doubtful_file",

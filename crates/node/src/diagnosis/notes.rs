@@ -46,19 +46,6 @@ pub(crate) fn unheard_seed(seeds: &[Seed]) -> Problem {
     ProblemKind::UnheardSeed.public(message, remedy)
 }
 
-/// The process at this address looks for this host, and is ignored.
-pub(crate) fn former_cluster(address: SocketAddr) -> Problem {
-    let message = format!(
-        "another cluster with the same name looks for this host (from {address}), and gets no answer because this node \
-         has found its seeds"
-    );
-    let remedy = format!(
-        "do nothing if this host has moved; if the two are parts of one cluster, add {address} to the seeds of this \
-         node, or let it join that address"
-    );
-    ProblemKind::FormerCluster.public(message, remedy)
-}
-
 /// Names no map, because not every reader of a note may read the store.
 pub(crate) fn namesake_maps() -> Problem {
     ProblemKind::NamesakeMaps.public(

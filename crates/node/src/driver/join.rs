@@ -35,7 +35,6 @@ impl<T: Transport> Driver<T> {
         self.join_attempts.set_unresolved(std::mem::take(&mut resolved.unresolved));
         self.join_attempts.set_names(std::mem::take(&mut resolved.names));
         if resolved.complete {
-            self.engine.end_seed_lookup(self.clock.now());
             self.join_attempts.retain_problems(&resolved.all);
             self.join_attempts.find_pass_through(&resolved.configured, self.presence.has_joined());
             let seeds = self.join_attempts.classify(&resolved.configured);

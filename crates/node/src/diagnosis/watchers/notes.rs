@@ -29,7 +29,6 @@ pub(crate) struct NoteWatch {
     problems: ReportedProblems,
     of_lost_seeds: ProblemReporter,
     of_unheard_seeds: ProblemReporter,
-    of_former_cluster: ProblemReporter,
     of_ticket: ProblemReporter,
 }
 
@@ -47,7 +46,6 @@ impl NoteWatch {
             problems: problems.clone(),
             of_lost_seeds: problems.reporter(),
             of_unheard_seeds: problems.reporter(),
-            of_former_cluster: problems.reporter(),
             of_ticket: problems.reporter(),
         }
     }
@@ -81,7 +79,6 @@ impl NoteWatch {
         let is_founder = engine.found() == Found::NewCluster;
         let unheard = is_founder.then(|| self.on_unheard_seeds(engine, now, own_names));
         self.of_unheard_seeds.set(unheard.flatten());
-        self.of_former_cluster.set(engine.ignored_seeker(now).map(notes::former_cluster));
 
         let is_stale = |keys: &Vec<String>| !keys.iter().any(|key| check.keys.contains(key));
         self.of_ticket

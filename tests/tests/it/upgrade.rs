@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use headcount_tests::{Agent, assert_refused, eventually, program, request, skip};
+use headcount_tests::{Agent, eventually, program, request, skip};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -110,6 +110,26 @@ impl Cluster {
         command.output().expect("the program runs")
     }
 
+    /// Runs commands of this program with `--node`, at the gossip port of an agent.
+    fn operate(&self, program: &Path, index: usize) {
+        for (arguments, expected) in [
+            ("members --releases", "n5"),
+            ("quorum", "of 3 voters"),
+            ("state get n5 --map m", "n5"),
+            ("state set k v --map operated", ""),
+            ("wait --caught-up --timeout 4m", ""),
+        ] {
+            let mut command = Command::new(program);
+            command.args(arguments.split(' ')).args(["--node", &self.agents[index].gossip]);
+            command
+                .args(["--cluster", "upgrade", "--key-file"])
+                .arg(self.folder.path().join("keys"));
+            let output = command.output().expect("the program runs");
+            let is_shown = String::from_utf8_lossy(&output.stdout).contains(expected);
+            assert!(output.status.success() && is_shown, "{arguments}: {output:?}");
+        }
+    }
+
     fn check(&self) {
         assert_eq!(self.claim(2, LEASE_MS), self.token, "n5 still leads");
         eventually("all have one view", || {
@@ -197,17 +217,8 @@ fn a_running_cluster_is_upgraded_and_rolled_back() {
                 // The fourth agent and two of the voters still run the previous release.
                 let listed = run(&cluster.agents[3], "value db --json").stdout;
                 assert_eq!(serde_json::from_slice::<Value>(&listed).unwrap(), json!({ "k": "v" }));
-                let keys = cluster.folder.path().join("keys").display().to_string();
-                let node = [
-                    "--node",
-                    &cluster.agents[3].gossip,
-                    "--cluster",
-                    "upgrade",
-                    "--key-file",
-                    &keys,
-                ];
-                let refusal = format!("it runs release {release}; upgrade it");
-                assert_refused(&[&["state", "maps"][..], &node].concat(), &[&refusal]);
+                cluster.operate(present, 3);
+                cluster.operate(&previous, 0);
             }
         }
     }

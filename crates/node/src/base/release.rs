@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 pub(crate) const CURRENT: &str = env!("CARGO_PKG_VERSION");
 
 /// The oldest release from which a cluster upgrades one member at a time.
-pub const PREVIOUS: &str = "0.2.0";
+pub const PREVIOUS: &str = "0.3.0";
 
 /// The remedy for nodes whose releases are too far apart. Either of them may be the older one.
 pub static REMEDY: LazyLock<String> = LazyLock::new(|| {
@@ -32,7 +32,7 @@ mod tests {
 
     #[test]
     fn only_releases_before_the_previous_one_are_too_old() {
-        assert!(["0.1.9", "0.1.12"].into_iter().all(is_too_old));
+        assert!(["0.1.9", "0.1.12", "0.2.0"].into_iter().all(is_too_old));
         assert!(![PREVIOUS, CURRENT, "1.0.0-rc.1", "10.0.0"].into_iter().any(is_too_old));
     }
 }

@@ -9,7 +9,6 @@ use tokio::time::{sleep, timeout};
 
 use super::inspector::{BUSY_PAUSE, InspectError, Inspector, invalid, replace_controls};
 use super::operation::{Command, Entry, Outcome};
-use crate::base::release::PREVIOUS;
 use crate::base::task::BoxedCall;
 use crate::rpc::request::{Reply, read_reply};
 use crate::transport::connection::Connection;
@@ -89,12 +88,9 @@ impl Inspector {
         })
     }
 
-    /// The previous release closes the connection after a request that it does not know.
+    /// A node of another cluster closes the connection too. An inspection tells the two cases apart.
     async fn why_closed(&self, addresses: &[SocketAddr], deadline: Duration) -> InspectError {
         match self.inspect_at(addresses, deadline).await {
-            Ok(found) if found.view.release.as_deref() == Some(PREVIOUS) => {
-                InspectError::OldRelease(found.view.release)
-            }
             Ok(_) | Err(InspectError::Refused) => InspectError::BrokeOff,
             Err(error) => error,
         }

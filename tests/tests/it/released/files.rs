@@ -159,6 +159,7 @@ stored! {
     files_of_0_1_11_are_read: "0.1.11", "0f", 1_799_037_879_857, 3_376_917_890_967;
     files_of_0_1_12_are_read: "0.1.12", "57", 1_799_091_738_456, 3_376_971_749_539;
     files_of_0_2_0_are_read: "0.2.0", "fc", 1_799_183_742_911, 3_377_063_755_139;
+    files_of_0_3_0_are_read: "0.3.0", "31", 1_799_507_750_260, 3_377_387_762_514;
 }
 
 /// This file has its ban and its parameters in the `older_` fields of its facts.

@@ -492,6 +492,30 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn details_mean_the_same_inside_the_view_and_beside_it() {
+        let settings = crate::Node::builder("c").name("a").bind("127.0.0.1:0").voters(["a"]);
+        let node = settings.clone().start().await.unwrap();
+        let inspector = Inspector::new(&settings).await.unwrap();
+        let reply = inspector.ask(ClusterId::of("c"), &[node.address()]).await.unwrap();
+        let beside = inspector.decode(&reply).unwrap();
+        assert!(beside.view.release.is_some() && beside.view.voters.is_some());
+
+        let mut message = ViewMessage::decode(&reply).unwrap();
+        let mut details: Value = serde_json::from_str(&message.details.unwrap()).unwrap();
+        for (parent, fields) in [
+            ("view", &["release", "vitals", "doubt", "voters"][..]),
+            ("health", &["period_s", "notes"]),
+        ] {
+            for field in fields {
+                details[parent][field] = details.as_object_mut().unwrap().remove(*field).unwrap();
+            }
+        }
+        message.details = Some(details.to_string());
+        let inside = inspector.decode(&message.encode()).unwrap();
+        assert_eq!(json!([inside.view, inside.health]), json!([beside.view, beside.health]));
+    }
+
     #[test]
     fn no_text_of_a_document_keeps_a_control_character() {
         let mut document = json!({"problems": [{"text": "a\u{1b}[2Jb", "number": 1}]});

@@ -18,8 +18,8 @@ use crate::diagnosis::{Problem, ProblemKind};
 use crate::handle::Node;
 use crate::published::remote_view;
 
-/// The JSON document in a reply to an inspector. It may only gain fields. Release 0.2.0 sends and
-/// requires the fields from `release` to `voters` beside the view, so they travel here.
+/// The JSON document in a reply to an inspector. Release 0.3.0 requires the fields from `release` to
+/// `voters` beside the view, so they travel here. A reader also takes them from `view` and `health`.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Details {
     /// Lists only the members of which the node knows more than their records say.
@@ -28,13 +28,13 @@ pub(crate) struct Details {
     pub(crate) health: HealthView,
     pub(crate) bans: Vec<BanView>,
     pub(crate) quorum: QuorumView,
-    release: String,
+    release: Option<String>,
+    #[serde(default)]
     vitals: BTreeMap<String, VitalsView>,
     period_s: Option<f64>,
     doubt: Option<DoubtView>,
     #[serde(default)]
     notes: Vec<String>,
-    #[serde(default)]
     voters: Option<VotersView>,
     /// Only after an order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -75,15 +75,16 @@ impl Details {
             }
         }
         view.members = members;
-        view.release = Some(take(&mut self.release));
-        view.vitals = take(&mut self.vitals);
-        view.doubt = self.doubt.take();
-        view.voters = self.voters.take().filter(|it| *it != VotersView::default());
+        view.release = self.release.take().or(view.release.take());
+        view.vitals.append(&mut self.vitals);
+        view.doubt = self.doubt.take().or(view.doubt.take());
+        let voters = self.voters.take().filter(|it| *it != VotersView::default());
+        view.voters = voters.or(view.voters.take());
 
         health.problems.clone_from(&view.problems);
         health.contacts.clone_from(&view.contacts);
-        health.period_s = self.period_s;
-        health.notes = take(&mut self.notes);
+        health.period_s = self.period_s.or(health.period_s);
+        health.notes.append(&mut self.notes);
     }
 }
 
@@ -104,7 +105,7 @@ pub(crate) fn reply(
     let details = Details {
         bans: reading.bans.iter().map(BanView::from).collect(),
         quorum: QuorumView::new(node.name(), &reading.quorum()),
-        release: view.release.take().unwrap_or_default(),
+        release: view.release.take(),
         vitals: take(&mut view.vitals),
         period_s: health.period_s.take(),
         doubt: view.doubt.take(),

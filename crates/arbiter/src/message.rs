@@ -76,8 +76,7 @@ pub(crate) enum Reply {
     Hello {
         id: u64,
         is_new: bool,
-        /// How long a write to this voter's disk takes. Release 0.2.0 does not tell.
-        #[serde(default)]
+        /// How long a write to this voter's disk takes.
         write_time: Duration,
         /// The ids of the voters in this voter's log.
         admitted: BTreeSet<u64>,

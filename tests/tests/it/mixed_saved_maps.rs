@@ -1,4 +1,4 @@
-//! An upgraded agent checks its maps file with peers of the previous release, which tell no horizon.
+//! An upgraded agent checks its maps file with peers of the previous release.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,36 +24,40 @@ impl Hosts {
         Agent::spawn(&name, command)
     }
 
-    /// Returns n1, which runs. The file of n3 has the same 100 entries, and no time.
-    fn first_and_file(&self) -> Agent {
+    /// Returns n1 and n3, which have the same 100 entries.
+    fn first_and_third(&self) -> (Agent, Agent) {
         let first = self.start(&self.previous, 1, &[]);
-        let mut third = self.start(&self.previous, 3, &[1]);
         for key in 0..100 {
             assert_eq!(first.send("PUT", &format!("/v1/maps/m/{key}"), "v").0, 204);
         }
-        // Over half of the room for deletions, so that a node counts the older ones as forgotten.
-        let map = "d".repeat(250);
-        for key in 0..16_000 {
-            assert_eq!(first.send("DELETE", &format!("/v1/maps/{map}/{key:0250}"), "").0, 204);
-        }
+        let third = self.start(&self.previous, 3, &[1]);
+        eventually("n3 has all", || run(&third, "wait --members 2 --caught-up").status.success());
+        (first, third)
+    }
+
+    /// Returns n1, which runs. The file of n3 has the same 100 entries, and the same deletions.
+    fn first_and_file(&self) -> Agent {
+        let (first, mut third) = self.first_and_third();
+        raise_horizon(&first);
         eventually("n3 has all", || run(&third, "wait --caught-up").status.success());
         third.signal("TERM");
         third.wait();
         first
     }
 
-    /// Gives the file of n3 five old entries that n1 lacks, as after forgotten deletions.
-    fn add_outdated_entries(&self, namespace: &Namespace) {
-        let mut third = self.start(&self.previous, 3, &[1]);
-        assert!(run(&third, "wait --members 2 --caught-up").status.success());
+    /// Returns n1, which runs. The file of n3 is older than the horizon of n1, and has five entries
+    /// that n1 lacks, as after forgotten deletions.
+    fn first_and_outdated_file(&self, namespace: &Namespace) -> Agent {
+        let (first, mut third) = self.first_and_third();
         namespace.partition(&["127.0.0.3"], &["127.0.0.1"]);
         for key in 100..105 {
-            let path = format!("/v1/maps/m/{key}?written=2020-01-01T00:00:00Z");
-            assert_eq!(third.send("PUT", &path, "v").0, 204);
+            assert_eq!(third.send("PUT", &format!("/v1/maps/m/{key}"), "v").0, 204);
         }
         third.signal("TERM");
         third.wait();
         namespace.heal();
+        raise_horizon(&first);
+        first
     }
 
     /// Starts n2, which can join, but completes no transfer.
@@ -62,6 +66,14 @@ impl Hosts {
         let second = self.start(&self.previous, 2, &[1]);
         eventually("n2 has joined", || second.members().len() > 1);
         second
+    }
+}
+
+/// Fills over half of the room for deletions, so that the agent counts older ones as forgotten.
+fn raise_horizon(agent: &Agent) {
+    let map = "d".repeat(250);
+    for key in 0..16_000 {
+        assert_eq!(agent.send("DELETE", &format!("/v1/maps/{map}/{key:0250}"), "").0, 204);
     }
 }
 
@@ -100,8 +112,7 @@ fn an_old_file_revives_nothing_although_most_peers_take_no_connection() {
     let Some(previous) = previous() else { return };
     in_namespace("an_old_file_revives_nothing_although_most_peers_take_no_connection", |net| {
         let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
-        let first = hosts.first_and_file();
-        hosts.add_outdated_entries(net);
+        let first = hosts.first_and_outdated_file(net);
         let others = [2, 4, 5].map(|host| hosts.start(&hosts.previous, host, &[1]));
         assert!(others.iter().all(|it| run(it, "wait --members 4 --caught-up").status.success()));
         [1, 4, 5].into_iter().for_each(|host| refuse_tcp(net, 3, host));
@@ -132,8 +143,7 @@ fn an_empty_peer_releases_no_file_while_the_full_one_takes_no_connection() {
     let Some(previous) = previous() else { return };
     in_namespace("an_empty_peer_releases_no_file_while_the_full_one_takes_no_connection", |net| {
         let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
-        let first = hosts.first_and_file();
-        hosts.add_outdated_entries(net);
+        let first = hosts.first_and_outdated_file(net);
         let _second = hosts.empty_peer(net);
         refuse_tcp(net, 3, 1);
         let third = hosts.start(program(), 3, &[2]);

@@ -200,14 +200,7 @@ impl Agent {
     ) -> Result<BatchOutcome, Failure> {
         let entries = entries.into_iter().map(|(key, value)| KeyValue::new(None, key, value));
         let batch = EntryBatch { entries: entries.collect() };
-        let sent =
-            self.send_for(Method::POST, &path(Some(map), None), &batch, WRITE_DEADLINE).await;
-        sent.map_err(|error| match error.code {
-            Some(Code::MethodNotAllowed) => Failure::Input(
-                "the agent runs an older release, which takes no import; upgrade it".to_owned(),
-            ),
-            _ => error.into(),
-        })
+        Ok(self.send_for(Method::POST, &path(Some(map), None), &batch, WRITE_DEADLINE).await?)
     }
 
     async fn write(

@@ -17,10 +17,6 @@ const QUICK_PAGE_TIME: Duration = Duration::from_secs(3);
 /// A leaving node repeats failed requests until a live peer has not replied for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// A peer of release 0.2.0 names an expired entry as if it had refused it, and its clock may be this
-/// far ahead.
-const CLOCK_DIFFERENCE_MS: u64 = 2_000;
-
 /// Why entries are transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -74,26 +70,20 @@ impl Store {
         loop {
             let request = entries.next_page(&self.lock(), reply_to_list.as_ref(), page_bytes);
             let Some(mut request) = request else { return Some(receipt) };
-            let (is_page, lasting) = (!request.updates.is_empty(), self.lasting_entries(&request));
+            let carried = BTreeSet::from_iter(request.updates.iter().map(Update::id));
+            let is_page = !carried.is_empty();
             HandOver::ask_for_refusals(&mut request);
             let sent = Instant::now();
             let reply = self.send(request, purpose, &mut receipt).await?;
 
             let named = reply.held.iter().map(|held| held.item);
             let named = named.filter(|item| matches!(item, Item::Entry(_))).map(Item::id);
-            receipt.refused.extend(named.filter(|id| lasting.contains(id)));
+            receipt.refused.extend(named.filter(|id| carried.contains(id)));
             if is_page && sent.elapsed() < QUICK_PAGE_TIME {
                 page_bytes = page_bytes.saturating_mul(PAGE_GROWTH);
             }
             reply_to_list = (!is_page).then_some(reply);
         }
-    }
-
-    /// The ids of the entries in a request that are not about to expire.
-    fn lasting_entries(&self, request: &Message) -> BTreeSet<u64> {
-        let soon_ms = self.inner.shared.unix_ms() + CLOCK_DIFFERENCE_MS;
-        let lasts = |update: &&Update| matches!(update, Update::Entry(entry) if entry.expires_ms().is_none_or(|at| at > soon_ms));
-        request.updates.iter().filter(lasts).map(Update::id).collect()
     }
 
     async fn send(

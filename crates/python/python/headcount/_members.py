@@ -228,8 +228,7 @@ def to_selection(tags: Mapping[str, str] | None, more_tags: dict[str, str]) -> d
     """The tags of the members that get work. A default of all members would give work to strangers."""
     if not (isinstance(tags, Mapping) or (tags is None and more_tags)):
         raise ConfigError(
-            'tags: select the members that do the work, as in tags={"role": "worker"}, or all members with tags={}; '
-            "in an upgrade from 0.2.0, pass tags={} until all members have the tag"
+            'tags: select the members that do the work, as in tags={"role": "worker"}, or all members with tags={}'
         )
     selection = {**(tags or {}), **more_tags}
     check_tags(selection)

@@ -5,10 +5,8 @@
 //! member *withholds* its copy until the driver has checked it against the horizons of its peers.
 //! Withheld entries count in comparisons, so that the member fetches only the difference.
 
-use std::collections::BTreeSet;
-
 use crate::message::Message;
-use crate::shared::{Origin, SharedEntry};
+use crate::shared::Origin;
 use crate::store::Store;
 use crate::store::maps::TOMBSTONE_LIMIT_DIVISOR;
 
@@ -68,20 +66,11 @@ impl Store {
 
     /// The timestamp before which this member may have forgotten a deletion.
     pub fn horizon_ms(&self) -> u64 {
-        self.horizon_without_ms(&BTreeSet::new()).max(self.forgotten_before_ms)
-    }
-
-    /// The horizon of a peer that has this member's tombstones, except those with these ids.
-    pub fn horizon_without_ms(&self, lacked: &BTreeSet<u64>) -> u64 {
         // A member that has fetched its tombstones cannot know what its peers had forgotten. Half
         // the limit counts as full, because tombstones also expire or are overwritten.
         let half = self.limits.shared_bytes / TOMBSTONE_LIMIT_DIVISOR / 2;
-        let lacked_bytes: usize =
-            lacked.iter().filter_map(|id| self.shared.get(*id)).map(SharedEntry::len).sum();
-        let is_full = self.shared.excess_tombstone(half + lacked_bytes).is_some();
-        let oldest = self.shared.tombstones().find(|id| !lacked.contains(id)).filter(|_| is_full);
-        let oldest = oldest.and_then(|id| self.shared.get(id));
-        oldest.map_or(0, |oldest| oldest.written_ms.saturating_add(1))
+        let oldest = self.shared.excess_tombstone(half).and_then(|id| self.shared.get(id));
+        oldest.map_or(0, |oldest| oldest.written_ms.saturating_add(1)).max(self.forgotten_before_ms)
     }
 
     /// Adds this member's horizon to a reply. `has_data`: whether it has received its cluster's

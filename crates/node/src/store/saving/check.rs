@@ -23,9 +23,6 @@ const LATE_REPLY_TIME_IN_CLUSTER: Duration = Duration::from_millis(50);
 /// its copy is awaited.
 pub(super) const CHECKS_LATE_AFTER: Duration = Duration::from_secs(30);
 
-/// A peer of release 0.2.0 says only in a datagram that it has the data. It gets this long.
-const DATAGRAM_TIME: Duration = Duration::from_secs(3);
-
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// The entries with these ids may have been deleted. All others can be released.
@@ -39,19 +36,12 @@ pub(super) enum Verdict {
 struct Horizon {
     peer: Member,
     before_ms: u64,
-    /// `None` if the peer runs release 0.2.0.
-    told_ms: Option<u64>,
     has_data: bool,
 }
 
 /// `lasted`: how long the earlier checks of this copy have taken.
 pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
-    let (saved_ms, own_ms) = {
-        let store = store.lock();
-        // Release 0.2.0 tells no horizon, but this node has fetched the cluster's tombstones.
-        let has_fetched = store.has_caught_up() && store.catch_up_source().is_some();
-        (store.saved_ms(), if has_fetched { store.horizon_ms() } else { 0 })
-    };
+    let saved_ms = store.lock().saved_ms();
     let is_witness = |peer: &Member| store.lock().is_witness(process(peer));
     let mut peers = store.nearest_peers();
     peers.sort_by_cached_key(|peer| !is_witness(peer));
@@ -75,18 +65,12 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
         };
         let Some(next) = next else { break };
         let Ok(Some((reply, peer))) = next else { continue };
+        let Some(before_ms) = reply.horizon_ms else { continue };
 
         awaited.remove(&peer.id());
-        let told_ms = reply.horizon_ms;
-        let has_data = if told_ms.is_some() { reply.is_complete } else { is_witness(&peer) };
-        // An empty peer lacks every entry, so it must not get this node's horizon.
-        let before_ms = told_ms.unwrap_or(if has_data { own_ms } else { 0 });
-        if told_ms.is_none() && !has_data && own_ms > saved_ms {
-            store.change_and_send(|store| store.ask_if_caught_up(peer.id()));
-            may_learn_more |= lasted < DATAGRAM_TIME;
-        }
+        let has_data = reply.is_complete;
         may_learn_more |= reply.more;
-        horizons.push(Horizon { peer, before_ms, told_ms, has_data });
+        horizons.push(Horizon { peer, before_ms, has_data });
 
         has_cluster |= has_data && store.found() == Found::RunningCluster;
         let late = if has_cluster { LATE_REPLY_TIME_IN_CLUSTER } else { LATE_REPLY_TIME };
@@ -109,17 +93,10 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
 
 /// The ids of the withheld entries that a peer lacks, and may have deleted.
 async fn outdated(store: &Store, horizon: &Horizon, saved_ms: u64) -> Option<Vec<u64>> {
-    let mut before_ms = horizon.before_ms;
-    if before_ms > saved_ms && horizon.told_ms.is_none() {
-        // The tombstones of the copy say nothing about a peer that never had them.
-        let deletions = HandOver::of_withheld_deletions(&store.lock());
-        let lacked = BTreeSet::from_iter(lacked(store, horizon, deletions).await?);
-        before_ms = store.lock().horizon_without_ms(&lacked);
-    }
-    if before_ms <= saved_ms {
+    if horizon.before_ms <= saved_ms {
         return Some(Vec::new());
     }
-    let entries = HandOver::of_withheld(&store.lock(), before_ms);
+    let entries = HandOver::of_withheld(&store.lock(), horizon.before_ms);
     lacked(store, horizon, entries).await
 }
 
@@ -129,13 +106,14 @@ async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Opt
 
 /// The ids of those entries of which a peer has no version.
 async fn lacked(store: &Store, horizon: &Horizon, entries: Option<HandOver>) -> Option<Vec<u64>> {
-    let Horizon { peer, told_ms, .. } = horizon;
+    let Horizon { peer, before_ms, .. } = horizon;
     let Some(mut entries) = entries else { return Some(Vec::new()) };
     // A peer that has restarted since its first reply may lack everything.
     let ask = async |request| {
         let reply = ask_with_horizon(store, peer, request).await?;
         let life = store.inner.shared.member(peer.name().as_str())?.life();
-        (life.instance == peer.life().instance && reply.horizon_ms >= *told_ms).then_some(reply)
+        (life.instance == peer.life().instance && reply.horizon_ms >= Some(*before_ms))
+            .then_some(reply)
     };
     let comparison = store.lock().comparison();
     let reply = ask(comparison).await?;

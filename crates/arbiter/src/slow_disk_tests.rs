@@ -1,5 +1,6 @@
 //! Voters whose disks take 600 ms for each write. Time is virtual.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -51,13 +52,13 @@ async fn a_grant_after_a_pause_starts_no_election_and_the_slow_disk_is_named() {
         let candidate = Candidate { name: "b".to_owned(), term: 1 };
         let claim = Claim { group: format!("after {pause_s} s"), candidate, lease: LEASE };
         let answer = voters[1].claim(&claim).await;
-        assert!(matches!(answer, Ok(Answer::Granted(_))), "{answer:?}");
+        assert_matches!(answer, Ok(Answer::Granted(_)));
     }
     sleep(LEASE).await;
     assert_eq!(term(), before);
     assert!(seat.token().is_ok());
     for problem in voters.iter().map(Voter::problem) {
-        assert!(matches!(problem, Some(VoterProblem::SlowDisk { .. })), "{problem:?}");
+        assert_matches!(problem, Some(VoterProblem::SlowDisk { .. }));
         assert!(problem.unwrap().to_string().contains("slow disk, which takes 600 ms"));
     }
 }

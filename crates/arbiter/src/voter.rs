@@ -247,6 +247,7 @@ fn stopped(error: &impl fmt::Display) -> Reply {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::io;
 
     use super::*;
@@ -267,7 +268,7 @@ mod tests {
         voter.order("g", &Order::Look).await.unwrap();
         voter.0.running().raft.shutdown().await.unwrap();
         let answer = voter.order("g", &Order::Look).await;
-        assert!(matches!(answer, Err(ArbiterError::Unreachable(_))), "{answer:?}");
+        assert_matches!(answer, Err(ArbiterError::Unreachable(_)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -277,7 +278,7 @@ mod tests {
         voter.order("g", &Order::Look).await.unwrap();
         voter.0.running().raft.external_request(|_| panic!("a fault in openraft"));
         tokio::time::sleep(std::time::Duration::from_secs(60)).await;
-        assert!(matches!(voter.problem(), Some(VoterProblem::Crashed(_))));
+        assert_matches!(voter.problem(), Some(VoterProblem::Crashed(_)));
     }
 
     #[tokio::test(start_paused = true)]

@@ -115,6 +115,8 @@ impl Desk {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const LEASE: Duration = Duration::from_secs(1);
@@ -156,9 +158,9 @@ mod tests {
         let (mut desk, b, seat) = (Desk::new(at(0)), claim("b"), seat("a", 5));
         for ms in [500, 999] {
             let decision = desk.decide(at(ms), &b, Some(&seat));
-            assert!(matches!(decision, Decision::Answer(Answer::Taken { .. })), "{decision:?}");
+            assert_matches!(decision, Decision::Answer(Answer::Taken { .. }));
         }
-        assert!(matches!(desk.decide(at(1_000), &b, Some(&seat)), Decision::Grant { .. }));
+        assert_matches!(desk.decide(at(1_000), &b, Some(&seat)), Decision::Grant { .. });
     }
 
     #[test]
@@ -166,6 +168,6 @@ mod tests {
         let (mut desk, mut a, seat) = (Desk::new(at(0)), claim("a"), seat("a", 5));
         a.lease = LEASE * 2;
         let decision = desk.decide(at(0), &a, Some(&seat));
-        assert!(matches!(decision, Decision::Answer(Answer::Taken { .. })), "{decision:?}");
+        assert_matches!(decision, Decision::Answer(Answer::Taken { .. }));
     }
 }

@@ -234,6 +234,8 @@ impl Bottlenecks {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const SEC: Duration = Duration::from_secs(1);
@@ -279,7 +281,7 @@ mod tests {
         let mut links = link(2 * SEC);
         assert_eq!(links.transfer_time(Time::ZERO, (0, 2), 100_000, 60 * SEC).as_secs(), 10);
         let during = links.datagram_fate(Time::ZERO + 5 * SEC, 1, 2, 0);
-        assert!(matches!(during, Fate::Deliver(it) if it.after > SEC / 2), "{during:?}");
+        assert_matches!(during, Fate::Deliver(it) if it.after > SEC / 2);
         assert_eq!(
             links.datagram_fate(Time::ZERO + 11 * SEC, 1, 2, 0),
             Fate::after(Duration::ZERO)

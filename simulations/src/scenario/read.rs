@@ -193,6 +193,8 @@ fn line_at(text: &str, offset: usize) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::scenario::Fault;
 
@@ -429,7 +431,7 @@ events = [{ kind = "failed", about = ["n5"], at_least = 1 }]
         }
         let changed = with("kind = \"kill\"\nrandom = 1").unwrap();
         let changed = changed.with_settings(&["faults[2].kind=power-off".to_owned()]).unwrap();
-        assert!(matches!(changed.faults[2], Fault::Crash { silent: true, .. }));
+        assert_matches!(changed.faults[2], Fault::Crash { silent: true, .. });
     }
 
     #[test]

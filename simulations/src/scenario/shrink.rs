@@ -362,6 +362,8 @@ fn range(first: usize, last: usize) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::{EngineSettings, Expect, PartitionFault, RateFault, Targets};
 
@@ -404,7 +406,7 @@ mod tests {
         let Shrunk { scenario, seed, runs } = smallest(Limits::default(), fails);
         assert_eq!((scenario.nodes, scenario.duration, seed), (10, 30 * SEC, 7));
         assert_eq!(scenario.faults.len(), 2, "{:?}", scenario.faults);
-        assert!(matches!(scenario.faults[0], Fault::Crash { random: 3, .. }));
+        assert_matches!(scenario.faults[0], Fault::Crash { random: 3, .. });
         let Fault::Partition(PartitionFault { sides, until, .. }) = &scenario.faults[1] else {
             panic!("no sides")
         };
@@ -425,11 +427,7 @@ mod tests {
             scenario.nodes == 64 && scenario.faults.iter().any(loss)
         };
         let small = smallest(Limits::default(), affects_n9).scenario;
-        assert!(
-            matches!(&small.faults[..], [Fault::Loss(loss)] if loss.nodes == ["n9"]),
-            "{:?}",
-            small.faults
-        );
+        assert_matches!(&small.faults[..], [Fault::Loss(loss)] if loss.nodes == ["n9"]);
     }
 
     #[test]

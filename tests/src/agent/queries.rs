@@ -1,5 +1,7 @@
 //! Queries of a running agent, through the program or over HTTP.
 
+use std::assert_matches;
+
 use serde_json::Value;
 
 use super::Agent;
@@ -26,7 +28,7 @@ impl Agent {
     pub fn view(&self) -> Value {
         let ended = headcount(&["members", "--agent", &self.api(), "--json"]);
         // Exit code 1: the agent's view cannot be trusted.
-        assert!(matches!(ended.code, Some(0 | 1)), "{}", ended.stderr);
+        assert_matches!(ended.code, Some(0 | 1), "{}", ended.stderr);
         ended.json()
     }
 

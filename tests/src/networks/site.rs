@@ -1,5 +1,6 @@
 //! The hosts of one network, and what can happen to them.
 
+use std::assert_matches;
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Stdio};
 
@@ -134,7 +135,7 @@ impl Sidecar {
         let mut sidecar =
             Sidecar { process: command.spawn().expect("nsenter runs"), _configuration: file };
         eventually("HAProxy listens", || {
-            assert!(matches!(sidecar.process.try_wait(), Ok(None)), "HAProxy has ended");
+            assert_matches!(sidecar.process.try_wait(), Ok(None), "HAProxy has ended");
             host.enter(|| TcpStream::connect("127.0.0.1:15006").is_ok())
         });
         sidecar

@@ -4,6 +4,7 @@
 #[path = "../../examples/billing.rs"]
 mod example;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
@@ -308,6 +309,6 @@ async fn the_loop_ends_with_its_node() {
         service.cluster.node(&name).shutdown().await;
         let task = &mut service.instances.get_mut(&name).unwrap().task;
         let ended = timeout(2 * LEASE, task).await.expect("it stops campaigning").unwrap();
-        assert!(matches!(ended, Err(ArbiterError::Unreachable(_))), "{name}: {ended:?}");
+        assert_matches!(ended, Err(ArbiterError::Unreachable(_)), "{name}");
     }
 }

@@ -1,5 +1,6 @@
 //! The voters as an arbiter, while the network, disks and processes fail. Time is virtual.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use headcount_arbiter::{StartError, Voter, VoterProblem, Voters};
@@ -108,7 +109,7 @@ async fn voters_that_do_not_reach_each_other_say_so_until_they_do() {
     cluster.cut(other);
     sleep(Duration::from_secs(10)).await;
     assert_eq!(problem(&leader), Some(VoterProblem::Silent(format!("{other}: no answer"))));
-    assert!(matches!(problem(other), Some(VoterProblem::NoMajority(_))));
+    assert_matches!(problem(other), Some(VoterProblem::NoMajority(_)));
     cluster.heal();
     sleep(Duration::from_secs(10)).await;
     assert_eq!(ABC.map(problem), [None, None, None]);
@@ -169,10 +170,10 @@ async fn a_late_claim_for_a_released_lease_is_refused_and_blocks_no_other_claim(
     let (client, referee, x) = (cluster.client("d"), Referee::default(), claim("g", "x", 1));
     let token = wait(&client, &referee, &x).await;
     referee.release(&client, "g", token).await.unwrap();
-    assert!(matches!(client.claim(&x).await, Err(ArbiterError::Refused(_))));
+    assert_matches!(client.claim(&x).await, Err(ArbiterError::Refused(_)));
     for next in [claim("g", "y", 1), claim("h", "x", 1)] {
         let answer = client.claim(&next).await;
-        assert!(matches!(answer, Ok(Answer::Granted(_))), "{answer:?}");
+        assert_matches!(answer, Ok(Answer::Granted(_)));
     }
 }
 
@@ -202,7 +203,7 @@ async fn all_logs_can_be_lost_without_a_second_leader_or_an_old_token() {
     let second = wait(&client, &referee, &claim("g", "y", 1)).await;
     assert!(second > first, "{second} after {first}");
     let answer = client.claim(&claim("h", "x", 1)).await;
-    assert!(matches!(answer, Ok(Answer::Granted(_))), "the log is old enough: {answer:?}");
+    assert_matches!(answer, Ok(Answer::Granted(_)), "the log is old enough");
     for name in ABC {
         cluster.restart(name).await;
     }
@@ -279,7 +280,7 @@ async fn junk_is_answered_with_an_error() {
         let answer = String::from_utf8(voter.answer(junk).await).unwrap();
         assert!(answer.starts_with("{\"Failed\":\"unreadable request: "), "{answer}");
     }
-    assert!(matches!(voter.claim(&claim("g", "x", 1)).await, Ok(Answer::Granted(_))));
+    assert_matches!(voter.claim(&claim("g", "x", 1)).await, Ok(Answer::Granted(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -294,7 +295,7 @@ async fn the_log_of_a_newer_program_is_refused() {
     }
     let voters = Voters::new(["a"]).unwrap();
     let refused = Voter::start("a", voters, disk.path(), cluster.link("a")).await.unwrap_err();
-    assert!(matches!(refused, StartError::Newer { format: 2, .. }), "{refused:?}");
+    assert_matches!(refused, StartError::Newer { format: 2, .. });
     let text = refused.to_string();
     assert!(text.contains("has format 2, and this release knows formats up to 1: start"), "{text}");
 }
@@ -349,7 +350,7 @@ async fn a_reelected_raft_leader_does_not_expire_a_lease_that_was_renewed_in_bet
         leader = cluster.leader().await;
     }
     let answer = referee.claim(&client, &y).await;
-    assert!(matches!(answer, Ok(Answer::Taken { .. })), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Taken { .. }));
 }
 
 /// Each member is a voter and a candidate, and asks the voter in its own process.

@@ -1,5 +1,6 @@
 //! Values and pauses in the voters' log.
 
+use std::assert_matches;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -36,9 +37,9 @@ async fn set_if_absent_has_one_winner_and_values_and_pauses_survive_snapshots_an
     assert_eq!(set("late").await, values[0]);
     let candidate = Candidate { name: "x".to_owned(), term: 1 };
     let claim = Claim { group: "g".to_owned(), candidate, lease: LEASE };
-    assert!(matches!(client.claim(&claim).await, Ok(Answer::Taken { .. })));
+    assert_matches!(client.claim(&claim).await, Ok(Answer::Taken { .. }));
     client.order("g", &Order::Resume).await.unwrap();
-    assert!(matches!(client.claim(&claim).await, Ok(Answer::Granted(_))));
+    assert_matches!(client.claim(&claim).await, Ok(Answer::Granted(_)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,7 @@
 //! The voters are members of a cluster, and use its encrypted streams.
 
+use std::assert_matches;
+
 use headcount::keys::Key;
 use headcount::testing::Cluster;
 use headcount_arbiter::{Elections, Voters};
@@ -27,5 +29,5 @@ async fn members_vote_over_the_streams_of_their_cluster() {
     assert_eq!(wait(&client, &referee, &claim).await, token, "b and c go on");
     cluster.kill("b").await;
     let refused = client.claim(&claim).await.unwrap_err();
-    assert!(matches!(refused, ArbiterError::NoMajority(_)), "{refused}");
+    assert_matches!(refused, ArbiterError::NoMajority(_));
 }

@@ -1,5 +1,6 @@
 //! Voters on a link that is busy or long. Time is virtual.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
@@ -149,7 +150,7 @@ async fn the_longest_lease_causes_no_panic() {
     let cluster = Cluster::start(&ABC).await;
     let longest = Claim { lease: Duration::MAX, ..claim("g", "x", 1) };
     let answer = cluster.client("d").claim(&longest).await;
-    assert!(matches!(answer, Ok(Answer::Taken { .. })), "{answer:?}");
+    assert_matches!(answer, Ok(Answer::Taken { .. }));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! What every arbiter must do. Each test takes an arbiter that nobody uses yet.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -117,7 +118,7 @@ async fn one_candidate_has_the_seat_until_its_lease_is_over(arbiter: &impl Arbit
     let second = wait(arbiter, &referee, &b).await;
     assert!(second > first);
     let answer = referee.claim(arbiter, &a).await.unwrap();
-    assert!(matches!(answer, Answer::Taken { token, .. } if token == second), "{answer:?}");
+    assert_matches!(answer, Answer::Taken { token, .. } if token == second);
 }
 
 async fn a_seat_that_is_given_back_is_free_at_once(arbiter: &impl Arbiter) {
@@ -131,13 +132,13 @@ async fn a_seat_that_is_given_back_is_free_at_once(arbiter: &impl Arbiter) {
     // The same request arrives again, late.
     arbiter.release("release", first).await.unwrap();
     let answer = referee.claim(arbiter, &a).await.unwrap();
-    assert!(matches!(answer, Answer::Taken { token, .. } if token == second), "{answer:?}");
+    assert_matches!(answer, Answer::Taken { token, .. } if token == second);
 }
 
 async fn groups_do_not_wait_for_each_other(arbiter: &impl Arbiter) {
     for group in ["one", "two"] {
         let answer = arbiter.claim(&claim(group, group, 1)).await;
-        assert!(matches!(answer, Ok(Answer::Granted(_))), "{answer:?}");
+        assert_matches!(answer, Ok(Answer::Granted(_)));
     }
 }
 

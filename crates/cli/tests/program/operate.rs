@@ -1,5 +1,6 @@
 //! `--node`: commands that operate a cluster without an agent.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -243,7 +244,7 @@ fn stalled_lists_show_one_moment_keep_no_inspector_out_and_lose_their_connection
     let begin = |deadline| {
         let (outcome, pages) =
             runtime.block_on(inspector.operate(&[node.address()], &list, Vec::new(), deadline))?;
-        assert!(matches!(outcome, Outcome::List { doubt: None }), "{outcome:?}");
+        assert_matches!(outcome, Outcome::List { doubt: None });
         Ok::<_, InspectError>(pages)
     };
     let count = |mut pages: Pages| {
@@ -262,7 +263,7 @@ fn stalled_lists_show_one_moment_keep_no_inspector_out_and_lose_their_connection
     shell.output(node, "doctor");
     // It gets a slot only when a stalled caller has lost its own.
     let later = Vec::from_iter((0..8).map(|_| begin(DEADLINE).unwrap()));
-    assert!(matches!(count(stalled.remove(0)), Err(InspectError::BrokeOff)));
+    assert_matches!(count(stalled.remove(0)), Err(InspectError::BrokeOff));
     drop(later);
 }
 

@@ -241,6 +241,8 @@ pub(crate) async fn watch(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::diagnosis::ReportedProblems;
 
@@ -254,6 +256,6 @@ mod tests {
         let reporter = ReportedProblems::default().reporter();
         tokio::spawn(watch(file.path().to_owned(), old, commands.downgrade(), reporter));
         let command = tokio::time::timeout(FILE_INTERVAL * 2, queue.recv()).await;
-        assert!(matches!(&command, Ok(Some(Command::SetKeys(keys))) if keys.keys == [key]));
+        assert_matches!(&command, Ok(Some(Command::SetKeys(keys))) if keys.keys == [key]);
     }
 }

@@ -402,6 +402,7 @@ fn reply(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::iter::empty;
 
     use super::*;
@@ -470,7 +471,7 @@ mod tests {
         for own in ["10.0.0.1:7", "127.0.0.1:7", "[::1]:7", "[::ffff:10.0.0.1]:7"] {
             let (sender, mut replies) = unbounded_channel();
             assert!(!join_attempts.begin(at(own), Some(sender)));
-            assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Myself)))));
+            assert_matches!(replies.recv().await, Some((_, Err(SeedError::Myself))));
         }
         assert!(join_attempts.begin(at("127.0.0.1:8"), None));
     }
@@ -500,7 +501,7 @@ mod tests {
         assert!(replies.try_recv().is_err());
         tokio::time::advance(Duration::from_secs(5)).await;
         join_attempts.expire(Instant::now(), false);
-        assert!(matches!(replies.recv().await, Some((_, Err(SeedError::Unreachable(_))))));
+        assert_matches!(replies.recv().await, Some((_, Err(SeedError::Unreachable(_)))));
     }
 
     #[tokio::test(start_paused = true)]

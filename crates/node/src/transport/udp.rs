@@ -254,6 +254,8 @@ pub(super) fn configure_and_bind(socket: &Socket, address: SocketAddr) -> io::Re
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn at(text: &str) -> SocketAddr {
@@ -283,7 +285,7 @@ mod tests {
         let address = taken.local();
         drop(taken.tcp);
         let error = Udp::bind(address).await.expect_err("taken");
-        assert!(matches!(error, NodeError::Bind { address: named, .. } if named == address));
+        assert_matches!(error, NodeError::Bind { address: named, .. } if named == address);
         TcpListener::bind(address).await.expect("the stream port is free again");
     }
 

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
+use std::assert_matches;
+
 use headcount_state::{MemberId, Time};
 use headcount_store::{Error, Limits, Published, Store, Subscription};
 
@@ -92,7 +94,7 @@ fn old_messages_make_room_for_messages() {
     let mut subscription = Subscription::new(&reader, "topic");
     assert_eq!(fill(&mut owner), 52);
     let early = owner.publish(Time::from_millis(4_999), "topic", &[b'y'; 20_000]);
-    assert!(matches!(early, Err(Error::Total { .. })), "a message is kept for five seconds");
+    assert_matches!(early, Err(Error::Total { .. }), "a message is kept for five seconds");
     for second in 5..205 {
         owner.publish(Time::from_millis(second * 1_000), "topic", &[b'y'; 20_000]).unwrap();
     }

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper's failure is the test's failure")]
 
+use std::assert_matches;
+
 use headcount_state::{Instance, MemberId, Name, Time};
 use headcount_store::{
     Batch, Change, Error, Limits, MapName, Message, Output, Published, Received, Store,
@@ -81,7 +83,7 @@ fn deleted_keys_make_room_for_others() {
     let value = vec![0; Limits::default().value_bytes];
     let full =
         (0..).find_map(|number| a.set(Time::ZERO, format!("k{number}"), value.clone()).err());
-    assert!(matches!(full, Some(Error::Total { .. })));
+    assert_matches!(full, Some(Error::Total { .. }));
     a.delete(Time::ZERO, "k0").unwrap();
     a.set(Time::ZERO, "another", value).unwrap();
 }
@@ -250,7 +252,7 @@ fn deleted_entries_never_take_the_room_of_living_ones() {
     let value = vec![0; 7_900];
     store.put(Time::ZERO, &MAP(), "large", Some(value.clone().into()), None).unwrap();
     let error = store.put(Time::ZERO, &MAP(), "too much", Some(value.into()), None);
-    assert!(matches!(error, Err(Error::Shared { .. })));
+    assert_matches!(error, Err(Error::Shared { .. }));
     store.put(Time::ZERO, &MAP(), "large", None, None).unwrap();
     store.put(Time::ZERO, &MAP(), "other", Some("v".into()), None).unwrap();
 }

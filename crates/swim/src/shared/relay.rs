@@ -63,6 +63,8 @@ fn nack_delay(config: &Config) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use headcount_state::Status;
 
     use super::*;
@@ -85,8 +87,8 @@ mod tests {
             relay(&mut shared, sender, target, want_nack);
             bodies(&mut shared)
         };
-        assert!(matches!(sent(1, 2, true)[..], [Body::Ping { .. }]));
-        assert!(matches!(sent(3, 3, true)[..], [Body::Ping { .. }]));
+        assert_matches!(sent(1, 2, true)[..], [Body::Ping { .. }]);
+        assert_matches!(sent(3, 3, true)[..], [Body::Ping { .. }]);
         assert_eq!(sent(3, 2, true), []);
         for target in [0, 3, 9] {
             assert_eq!(sent(1, target, true), [Body::Nack { nonce: 7 }]);

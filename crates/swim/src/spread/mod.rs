@@ -102,6 +102,7 @@ impl Spread {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use headcount_wire::Body;
@@ -147,8 +148,8 @@ mod tests {
             shared.outbox.pop().map(|outgoing| outgoing.body)
         };
         assert_eq!(sent(5, 1_499), None);
-        assert!(matches!(sent(5, 1_500), Some(Body::Gossip { table: Some(_) })));
-        assert!(matches!(sent(100, 1_500), Some(Body::Sketch(_))));
+        assert_matches!(sent(5, 1_500), Some(Body::Gossip { table: Some(_) }));
+        assert_matches!(sent(100, 1_500), Some(Body::Sketch(_)));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Table exchanges: with every [`Exchange`], two nodes end with the same live members.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -291,7 +292,7 @@ fn a_table_that_has_more_than_doubled_since_the_hello_takes_from_the_budget_agai
         }
     });
     assert_eq!(answers, [None, Some((RefuseCode::Busy, 7)), Some((RefuseCode::Busy, 7))]);
-    assert!(matches!(net.engine(1).stream_next(now, waiting[1]), StreamStep::Close));
+    assert_matches!(net.engine(1).stream_next(now, waiting[1]), StreamStep::Close);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Membership behind NAT and without UDP, and what a forged source address can achieve.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -115,7 +116,7 @@ fn a_tunnel_is_an_ordinary_stream_ping_with_whole_datagrams() {
     let cluster = config().cluster;
     let FrameMessage { frame, datagrams, .. } =
         FrameMessage::decode(cluster, &bytes[4..], None).expect("a valid frame");
-    assert!(matches!(frame, Frame::Ping { .. }));
+    assert_matches!(frame, Frame::Ping { .. });
     assert!(!datagrams.is_empty());
     assert!(
         datagrams.iter().all(|datagram| DatagramMessage::decode(cluster, datagram, None).is_ok())

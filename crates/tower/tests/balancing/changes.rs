@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::time::Duration;
 
 use headcount::testing::freeze;
@@ -83,7 +84,7 @@ async fn a_suspect_member_stays_and_a_failed_one_is_removed_until_it_restarts() 
             }
         }
     };
-    assert!(matches!(&change, (Some(Change::Remove(name)), true) if name.as_str() == "a"));
+    assert_matches!(&change, (Some(Change::Remove(name)), true) if name.as_str() == "a");
     assert_eq!(client.member("a").map(|a| a.status()), Some(Status::Failed));
     drop((a, frozen));
     let _a = start(replica("a", 1), &[&client]).await;

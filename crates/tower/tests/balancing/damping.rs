@@ -1,5 +1,6 @@
 //! These tests run in paused time, so ten minutes pass at once and times are exact.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -144,7 +145,7 @@ async fn a_killed_member_is_removed_at_once_and_its_successor_is_not_damped() {
     changes(&mut members, Duration::from_secs(5)).await;
     let at_once = Duration::from_millis(10);
     cluster.kill("flapping").await;
-    assert!(matches!(changes(&mut members, at_once).await[..], [(_, false)]));
+    assert_matches!(changes(&mut members, at_once).await[..], [(_, false)]);
     cluster.add("flapping", serve).await;
-    assert!(matches!(changes(&mut members, at_once).await[..], [(_, true)]));
+    assert_matches!(changes(&mut members, at_once).await[..], [(_, true)]);
 }

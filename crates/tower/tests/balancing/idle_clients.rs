@@ -1,5 +1,6 @@
 //! A balancer reads events only when a request polls it. Damping must not depend on when that is.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -170,12 +171,12 @@ async fn a_restart_that_a_gap_reveals_is_not_a_recent_flap() {
     let (mut cluster, node) = start(SMALL_BUFFER).await;
     let mut client = Client::new(&node).await;
     let mut events = node.events();
-    assert!(matches!(events.try_next(), Some(Event::Snapshot(_))));
+    assert_matches!(events.try_next(), Some(Event::Snapshot(_)));
     for name in SERVERS {
         restart(&mut cluster, name).await;
     }
     sleep(CALM).await;
-    assert!(matches!(events.try_next(), Some(Event::Gap { .. })));
+    assert_matches!(events.try_next(), Some(Event::Gap { .. }));
     assert_eq!(client.poll().await, SERVERS);
 
     let (_, used) = tokio::join!(flap(cluster.node("b"), 2), client.poll_for(SECOND * 10));
@@ -187,13 +188,13 @@ async fn a_client_that_always_gets_gaps_still_damps_a_restart_loop() {
     let (mut cluster, node) = start(SMALL_BUFFER).await;
     let mut client = Client::new(&node).await;
     let mut events = node.events();
-    assert!(matches!(events.try_next(), Some(Event::Snapshot(_))));
+    assert_matches!(events.try_next(), Some(Event::Snapshot(_)));
     let mut counts = Vec::new();
     for _ in 0..3 {
         for _ in 0..3 {
             restart(&mut cluster, "b").await;
         }
-        assert!(matches!(events.try_next(), Some(Event::Gap { .. })));
+        assert_matches!(events.try_next(), Some(Event::Gap { .. }));
         counts.push(client.poll().await.len());
     }
     assert_eq!(counts, [3, 3, 2]);

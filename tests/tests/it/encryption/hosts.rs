@@ -1,5 +1,7 @@
 //! Hosts that join with the commands that the program prints.
 
+use std::assert_matches;
+
 use headcount_tests::{Agent, Host, eventually, in_namespace, program, request};
 use serde_json::Value;
 
@@ -22,7 +24,7 @@ fn start(host: &Host, name: &str, ticket: &str) -> Agent {
 fn json(host: &Host, command: &str) -> Value {
     let output = host.headcount(&[command, "--json"]);
     // 1: the agent is not part of its cluster.
-    assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+    assert_matches!(output.status.code(), Some(0 | 1), "{output:?}");
     serde_json::from_slice(&output.stdout).expect("valid JSON")
 }
 

@@ -1,5 +1,6 @@
 //! Scripts and an embedded node exchange events and queries.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use headcount::store::Published;
@@ -23,7 +24,7 @@ fn events_and_queries_pass_both_ways() {
     finish(&mut site.command("a", "publish down", ""), BINARY).assert(0, "a peer has the message");
     let message =
         runtime.block_on(async { timeout(Duration::from_secs(90), messages.next()).await });
-    assert!(matches!(message, Ok(Some(Published::Message { content, .. })) if content == BINARY));
+    assert_matches!(message, Ok(Some(Published::Message { content, .. })) if content == BINARY);
 
     node.serve("q", |request| async move { request.len().to_string().into() });
     site.run("a", "call q four").assert(0, "rust: 4\n");

@@ -75,6 +75,8 @@ impl fmt::Display for Network {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -100,7 +102,7 @@ mod tests {
             (" 'interface:eth1.5' ", "interface:eth1.5"),
         ] {
             let parsed = Advertised::parse(typed);
-            assert!(matches!(parsed, Ok(Advertised::Network(it)) if it.to_string() == shown));
+            assert_matches!(parsed, Ok(Advertised::Network(it)) if it.to_string() == shown);
         }
         for (typed, hint) in [
             ("10.2.0.0/33", "10.2.0.0/24"),

@@ -433,6 +433,8 @@ where
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use headcount_seal::{KeyList, Keyring, Sealer};
     use headcount_state::{MemberId, Time};
@@ -472,7 +474,7 @@ mod tests {
         assert_eq!(silent[0].read(&mut [0]).await.unwrap(), 0);
         assert_eq!(start.elapsed(), Duration::ZERO, "the oldest made room");
         for _ in 0..UNPROVEN_MAX {
-            assert!(matches!(streams.next().await, Some(StreamInput::Rejected { .. })));
+            assert_matches!(streams.next().await, Some(StreamInput::Rejected { .. }));
             assert_eq!(start.elapsed(), limits.dial);
         }
     }
@@ -519,7 +521,7 @@ mod tests {
         };
         assert!(spawn(&mut tasks, STREAMS_MAX, dying));
         let told = inputs.recv().await;
-        assert!(matches!(told, Some(StreamInput::Ended { id: ended, .. }) if ended == id));
+        assert_matches!(told, Some(StreamInput::Ended { id: ended, .. }) if ended == id);
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Tombstones, the graveyard and the roster: how dead members are kept and forgotten.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use headcount_state::{Limits, Outcome, Standing, Status, Table, Time, Trust};
@@ -72,7 +73,7 @@ fn forgetting_closes_the_whole_generation() {
     let answer = table.answer(id("a"), NOW).unwrap();
     assert_eq!(answer.claim.status(), Status::Closed);
     let returned = full_update("a", life(2, 1), 0, Status::Alive);
-    assert!(matches!(merge(&mut table, &returned), Outcome::Changed(_)));
+    assert_matches!(merge(&mut table, &returned), Outcome::Changed(_));
 }
 
 #[test]
@@ -217,7 +218,7 @@ fn a_displaced_owner_with_a_stale_table_returns_with_its_last_version() {
     let mut winner = full_update("me", life(12, 9), 0, Status::Alive);
     winner.claim.over = Some(life(10, 5).instance);
     merge(&mut table, &winner);
-    assert!(matches!(table.standing(), Standing::Displaced { .. }));
+    assert_matches!(table.standing(), Standing::Displaced { .. });
     table.drop_stale_records(NOW);
     assert_eq!(table.standing(), Standing::Member);
     assert_eq!(recorded(&table, "me"), last, "it stays below the winner");

@@ -1,5 +1,6 @@
 //! How the owner of a table reacts to claims about itself.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use headcount_state::{
@@ -189,7 +190,7 @@ fn the_larger_instance_wins_a_name_conflict() {
         merge(&mut small, &claim);
     }
     assert_eq!(large.standing(), Standing::Member);
-    assert!(matches!(small.standing(), Standing::Displaced { .. }));
+    assert_matches!(small.standing(), Standing::Displaced { .. });
     assert_eq!(mine(&small), mine(&large));
     assert!(large.own_life().generation <= 13, "resolved after a few generations");
 }
@@ -215,7 +216,7 @@ fn a_displaced_owner_stays_out_while_the_winner_is_suspect_or_being_verified() {
     merge(&mut table, &bare_update("me", life(12, 9), 0, Status::Suspect));
     let failed = bare_update("me", life(12, 9), 0, Status::Failed);
     assert_eq!(table.merge(NOW, &failed, Trust::VerifyFirst).outcome, Outcome::Check);
-    assert!(matches!(table.standing(), Standing::Displaced { .. }));
+    assert_matches!(table.standing(), Standing::Displaced { .. });
 }
 
 #[test]
@@ -267,7 +268,7 @@ fn an_evicted_owner_adopts_claims_about_other_lives_of_its_name() {
     let mut table = table();
     merge(&mut table, &own(10, 0, Status::Evicted));
     let failed = bare_update("me", life(15, 9), 0, Status::Failed);
-    assert!(matches!(merge(&mut table, &failed), Outcome::Changed(_)));
+    assert_matches!(merge(&mut table, &failed), Outcome::Changed(_));
     assert_eq!(mine(&table), failed.claim.version);
     assert_eq!(table.standing(), Standing::Evicted);
     assert_eq!(table.occupancy().roster, 0, "the owner is never on its own roster");
@@ -308,7 +309,7 @@ fn an_owner_that_leaves_or_returns_from_back_off_supersedes_all_claims_about_its
         let mut leaving = limited(limits);
         assert!(leaving.back_off(NOW, &own(10, 0, Status::Failed)));
         let later = bare_update("me", life(15, 9), 0, Status::Failed);
-        assert!(matches!(merge(&mut leaving, &later), Outcome::Changed(_)));
+        assert_matches!(merge(&mut leaving, &later), Outcome::Changed(_));
         if expires {
             leaving.expire(NOW + ttl);
             assert_eq!(mine(&leaving), later.claim.version, "the own record never expires");

@@ -1,5 +1,6 @@
 //! The exact bounds at which updates are refused.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use headcount_state::{Limits, MAX_GENERATION_LEAD, Outcome, Refusal, Status, Table, Trust};
@@ -22,16 +23,16 @@ fn a_generation_is_refused_if_it_is_too_far_ahead_of_the_clock() {
     };
     let latest = START + MAX_GENERATION_LEAD;
     assert_eq!(at(NOW, latest + 1), Outcome::Refused(Refusal::Generation));
-    assert!(matches!(at(NOW, latest), Outcome::Changed(_)));
+    assert_matches!(at(NOW, latest), Outcome::Changed(_));
     assert_eq!(at(later, latest + 701), Outcome::Refused(Refusal::Generation));
-    assert!(matches!(at(later, latest + 700), Outcome::Changed(_)));
+    assert_matches!(at(later, latest + 700), Outcome::Changed(_));
 }
 
 #[test]
 fn a_node_whose_clock_shows_1970_accepts_the_generations_of_today() {
     let mut table = table();
     let today = full_update("a", life(START, 1), 0, Status::Alive);
-    assert!(matches!(merge(&mut table, &today), Outcome::Changed(_)));
+    assert_matches!(merge(&mut table, &today), Outcome::Changed(_));
 }
 
 #[test]
@@ -69,7 +70,7 @@ fn a_new_process_needs_attributes_and_a_new_life_of_a_known_process_does_not() {
     assert_eq!(merge(&mut table, &other), Outcome::NeedsAttributes);
     assert_eq!(recorded(&table, "a").map(|v| v.life()), Some(life(1, 1)));
     let same = bare_update("a", life(2, 1), 0, Status::Alive);
-    assert!(matches!(merge(&mut table, &same), Outcome::Changed(_)));
+    assert_matches!(merge(&mut table, &same), Outcome::Changed(_));
 }
 
 #[test]
@@ -80,7 +81,7 @@ fn a_full_table_refuses_new_members_and_updates_known_ones() {
     assert_eq!(merge(&mut table, &new_member), Outcome::Refused(Refusal::Full));
     assert_eq!(table.get(id("b")), None);
     let member = full_update("a", life(1, 1), 1, Status::Alive);
-    assert!(matches!(merge(&mut table, &member), Outcome::Changed(_)));
+    assert_matches!(merge(&mut table, &member), Outcome::Changed(_));
 }
 
 #[test]

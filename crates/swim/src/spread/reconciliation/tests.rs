@@ -1,5 +1,6 @@
 //! The steps of a reconciliation, on both sides.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use headcount_state::Status;
@@ -46,7 +47,7 @@ fn two_symbols_are_requested_per_difference_and_surplus_parts_are_ignored() {
     let (node, peer) = (&mut node(10), &mut shared_state_of(1, 0..60));
     assert_eq!(answers(node, peer, 0..4), [Body::More { first: 4, count: 96 }]);
     assert_eq!(answers(node, peer, 4..8), []);
-    assert!(matches!(&answers(node, peer, 8..200)[..], [Body::Wants { keys }] if keys.len() == 50));
+    assert_matches!(&answers(node, peer, 8..200)[..], [Body::Wants { keys }] if keys.len() == 50);
     assert_eq!(answers(node, peer, 200..210), []);
     assert_eq!(answers(node, peer, 0..4), [Body::More { first: 4, count: 96 }], "a new sketch");
 }

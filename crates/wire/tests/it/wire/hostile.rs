@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -262,7 +263,7 @@ fn an_empty_message_of_the_store_is_invalid() {
 #[test]
 fn a_payload_that_is_not_protobuf_is_malformed() {
     let refused = DatagramMessage::decode(CLUSTER, &frame_of(&[0xff; 16]), None);
-    assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");
+    assert_matches!(refused, Err(DecodeError::Malformed(_)));
 }
 
 #[test]
@@ -471,7 +472,7 @@ fn a_length_beyond_the_end_is_malformed() {
         let body = [body << 3 | 2, 6, items << 3 | 2, 0xff, 0xff, 0xff, 0xff, 0x0f];
         let refused =
             DatagramMessage::decode(CLUSTER, &frame_of(&[&head()[..], &body].concat()), None);
-        assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");
+        assert_matches!(refused, Err(DecodeError::Malformed(_)));
     }
 }
 
@@ -480,7 +481,7 @@ fn truncated_keys_are_malformed() {
     let wants = [9 << 3 | 2, 5, 1 << 3 | 2, 3, 1, 2, 3];
     let refused =
         DatagramMessage::decode(CLUSTER, &frame_of(&[&head()[..], &wants].concat()), None);
-    assert!(matches!(refused, Err(DecodeError::Malformed(_))), "{refused:?}");
+    assert_matches!(refused, Err(DecodeError::Malformed(_)));
 }
 
 #[test]

@@ -108,6 +108,8 @@ fn describe(member: String, result: Result<Bytes, CallError>, late_at: Instant) 
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -115,6 +117,6 @@ mod tests {
         let failure = CallFailure::Failed(format!("uses hc1_{}", "Abcd".repeat(20)));
         let error = CallError::Service { member: "b".into(), service: "s".into(), failure };
         let event = describe("b".into(), Err(error), Instant::now());
-        assert!(matches!(event, CallEvent::Failed { error, .. } if error == "uses [secret]"));
+        assert_matches!(event, CallEvent::Failed { error, .. } if error == "uses [secret]");
     }
 }

@@ -218,6 +218,8 @@ async fn fetch(node: Node, name: Name, turns: Arc<Semaphore>) -> (Name, bool) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use headcount::testing::Cluster;
 
     use super::*;
@@ -262,7 +264,7 @@ mod tests {
     async fn a_leave_or_a_restart_causes_a_gap_only_during_an_outage() {
         for restarts in [false, true] {
             let events = after_leave(Duration::ZERO, restarts).await;
-            assert!(matches!(events[..], [TopicEvent::Message { .. }]), "{events:?}");
+            assert_matches!(&events[..], [TopicEvent::Message { .. }]);
             for seconds in [3, 8, 15] {
                 let events = after_leave(seconds * SECOND, restarts).await;
                 let is_gap = |it: &TopicEvent| matches!(it, TopicEvent::Gap { members } if members.contains("n3"));
@@ -295,7 +297,7 @@ mod tests {
         let subscription = Subscription::new(cluster.node("n0"), "t");
         cluster.kill("n2").await;
         let events = collect(subscription).await;
-        assert!(matches!(events[..], [TopicEvent::Gap { .. }]), "{events:?}");
+        assert_matches!(&events[..], [TopicEvent::Gap { .. }]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -309,6 +311,6 @@ mod tests {
         (0..64).for_each(|_| store.publish("other", "x").unwrap());
         cluster.heal();
         let events = events.await.unwrap();
-        assert!(matches!(events[..], [TopicEvent::Skipped { count: 1, .. }]), "{events:?}");
+        assert_matches!(&events[..], [TopicEvent::Skipped { count: 1, .. }]);
     }
 }

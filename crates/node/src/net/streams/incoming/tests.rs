@@ -1,5 +1,7 @@
 //! The limits and the guards of a node that answers requests.
 
+use std::assert_matches;
+
 use headcount_state::Status;
 use headcount_store::{MapName, Message, SharedEntry, Update};
 use headcount_wire::RequestHeader;
@@ -94,7 +96,7 @@ async fn at_most_160_requests_are_read_at_once_of_which_128_large_ones_or_64_mib
         let (server, small) = (Server::start().await, call("b", "echo", 0));
         let head = [&small[..REQUEST_HEAD_BYTES - 4], &length.to_be_bytes()].concat();
         let _reading = server.send(most, &head).await;
-        assert!(matches!(server.ask(&head).await, Reply::Refused(Refusal::Overloaded)), "{length}");
+        assert_matches!(server.ask(&head).await, Reply::Refused(Refusal::Overloaded), "{length}");
         assert_eq!(server.node.stats().calls.refused, 1, "{length}");
         assert_eq!(matches!(server.ask(&small).await, Reply::Body(_)), most < 160, "{length}");
     }
@@ -123,7 +125,7 @@ async fn each_class_keeps_a_bounded_number_of_idle_connections_for_a_minute() {
             connections.push(connection);
         }
     }
-    assert!(matches!(read_reply(&mut connections[0]).await, Ok((Reply::Closed, _))));
+    assert_matches!(read_reply(&mut connections[0]).await, Ok((Reply::Closed, _)));
     assert_eq!(start.elapsed().as_secs(), 60);
 }
 
@@ -132,7 +134,7 @@ async fn requests_of_another_cluster_get_no_reply_and_at_most_32_connections_lin
     let (server, mut lingering) = (Server::start().await, 0);
     let request = Request::View.encode(ClusterId::of("other"), &RequestHeader::default());
     for mut connection in server.send(40, &request).await {
-        assert!(matches!(read_reply(&mut connection).await, Ok((Reply::Closed, _))));
+        assert_matches!(read_reply(&mut connection).await, Ok((Reply::Closed, _)));
         // As with TCP, only the second write finds that the peer is gone.
         connection.write_all(&[0]).await.unwrap();
         sleep(SECOND / 100).await;

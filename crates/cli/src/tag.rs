@@ -115,8 +115,8 @@ fn has_marked_key(text: &str) -> bool {
 fn of_other_syntax(text: &str) -> Vec<String> {
     let inner = text::clean(text);
     let text = if inner.starts_with(text::LIST_MARKS) { inner } else { text.trim() };
-    let unwrapped = |open, close| text.strip_prefix(open)?.strip_suffix(close);
-    let list = unwrapped('[', ']').or_else(|| unwrapped('{', '}')).unwrap_or(text).trim();
+    let list = text.strip_circumfix('[', ']').or_else(|| text.strip_circumfix('{', '}'));
+    let list = list.unwrap_or(text).trim();
 
     // Only commas and blanks may stand between quoted items.
     let quoted_items = |quote: char| {

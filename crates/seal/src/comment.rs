@@ -37,7 +37,7 @@ pub(crate) fn joined_keys(line: &str) -> (Vec<Key>, &str) {
 /// The key that is joined to `previous` in the `text` after it, and the text after the new key.
 fn next_key<'a>(previous: &Key, text: &'a str) -> Option<(Key, &'a str)> {
     let text = match text.trim_start_matches(' ').strip_prefix(&format!("# {}", previous.id())) {
-        Some(text) => text.strip_prefix(',').unwrap_or(text),
+        Some(text) => text.trim_prefix(','),
         None => text.strip_prefix(',')?,
     };
     let end = text.find(|character| !is_in_key(character)).unwrap_or(text.len());

@@ -349,9 +349,5 @@ fn refuse_from_proto(
 
 /// Truncates the detail text of a refusal at a character boundary.
 fn truncate_detail(detail: &str) -> &str {
-    let mut end = detail.len().min(MAX_REFUSE_DETAIL_BYTES);
-    while !detail.is_char_boundary(end) {
-        end -= 1;
-    }
-    &detail[..end]
+    &detail[..detail.floor_char_boundary(MAX_REFUSE_DETAIL_BYTES)]
 }

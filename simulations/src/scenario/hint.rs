@@ -23,7 +23,7 @@ fn wrong_value(path: &str, message: &str) -> Option<String> {
 }
 
 fn missing_field(path: &str, message: &str) -> Option<String> {
-    let key = message.strip_prefix("missing field `")?.strip_suffix('`')?;
+    let key = message.strip_circumfix("missing field `", '`')?;
     let value = match key {
         "name" if path.is_empty() => r#""my-scenario""#,
         "nodes" if path.is_empty() => "8",

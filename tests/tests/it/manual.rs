@@ -51,8 +51,7 @@ fn run_commands(page: &str) {
     let mut shell = Command::new("sh");
     shell.args(["-ec", &script]).current_dir(dir.path()).env("PATH", path.expect("paths"));
     let ended = shell.output().expect("a shell");
-    let [output, problem] =
-        [ended.stdout, ended.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
+    let [output, problem] = [ended.stdout, ended.stderr].map(String::from_utf8_lossy_owned);
     assert!(ended.status.success(), "{output}\n{problem}");
 }
 
@@ -74,7 +73,7 @@ fn output_of(line: &str, ticket: &str) -> [String; 2] {
     let mut command = Command::new(program());
     command.args(line.split(' ').skip(1)).env("HEADCOUNT_TICKET", ticket);
     let ended = command.output().expect("the program runs");
-    [ended.stdout, ended.stderr].map(|text| String::from_utf8_lossy(&text).into_owned())
+    [ended.stdout, ended.stderr].map(String::from_utf8_lossy_owned)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,7 +45,7 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
     let mut previous = "";
     while let Some((line, text)) = lines.next() {
         if let Some(info) = text.trim().strip_prefix("```") {
-            let source = previous.strip_prefix(MARKER).and_then(|rest| rest.strip_suffix(" -->"));
+            let source = previous.strip_circumfix(MARKER, " -->");
             let code = lines.by_ref().map(|(_, text)| text).take_while(|text| text.trim() != "```");
             blocks.push(Block { line, info, source, lines: code.collect() });
         }

@@ -23,7 +23,7 @@ pub(crate) fn without_tickets(log: fn(&[u8])) -> impl FnMut(&[u8]) + Clone + Sen
 pub(crate) fn redact_tickets(text: &str) -> String {
     let mut redacted = Vec::with_capacity(text.len());
     Filter::new(|bytes: &[u8]| redacted.extend_from_slice(bytes)).write(text.as_bytes());
-    String::from_utf8_lossy(&redacted).into_owned()
+    String::from_utf8_lossy_owned(redacted)
 }
 
 /// Moves a cut back to the start of the ticket that it would split. Without its prefix, a ticket is

@@ -34,7 +34,7 @@ pub(super) fn read(text: OsString) -> Result<Bytes, Failure> {
 /// for another.
 pub(super) fn print(member: &str, payload: &[u8]) -> Result<(), Failure> {
     let text = output::escaped(payload);
-    let lines = text.strip_suffix('\n').unwrap_or(&text).split('\n');
+    let lines = text.trim_suffix('\n').split('\n');
     let member = output::escaped(member.as_bytes());
     output::raw(&lines.map(|line| format!("{member}: {line}\n")).collect::<String>())
 }

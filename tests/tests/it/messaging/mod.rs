@@ -51,7 +51,7 @@ impl Site {
 
     /// Empty if the file does not exist.
     fn read(&self, name: &str) -> String {
-        String::from_utf8_lossy(&fs::read(self.path(name)).unwrap_or_default()).into_owned()
+        String::from_utf8_lossy_owned(fs::read(self.path(name)).unwrap_or_default())
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {

@@ -99,7 +99,7 @@ impl Site {
     /// Returns what the script has printed. Panics if it fails.
     pub(super) fn run(&self, host: usize, script: &str) -> String {
         let output = self.output(host, script);
-        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        let printed = String::from_utf8_lossy_owned(output.stdout);
         assert!(output.status.success(), "on h{host}, {}:\n{script}\n{printed}", output.status);
         printed
     }

@@ -67,7 +67,7 @@ impl<'a> Address<'a> {
     fn from_parts(host: &'a str, port: Option<&str>) -> Result<Address<'a>, &'static str> {
         let port = port.map(str::parse).transpose();
         let port = port.map_err(|_| "has no port from 1 to 65535 after the colon")?;
-        let host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        let host = match host.strip_circumfix('[', ']') {
             Some(ip) if ip.split('%').next().is_some_and(|ip| ip.parse::<IpAddr>().is_ok()) => {
                 Some(ip)
             }

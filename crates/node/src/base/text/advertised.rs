@@ -56,7 +56,7 @@ fn interface(name: &str) -> Result<Network, String> {
 }
 
 fn subnet(ip: &str, bits: &str) -> Result<Network, String> {
-    let ip = ip.strip_prefix('[').and_then(|ip| ip.strip_suffix(']')).unwrap_or(ip);
+    let ip = ip.strip_circumfix('[', ']').unwrap_or(ip);
     match (ip.parse(), bits.parse()) {
         (Ok(ip @ IpAddr::V4(_)), Ok(bits @ ..=32))
         | (Ok(ip @ IpAddr::V6(_)), Ok(bits @ ..=128)) => Ok(Network::Subnet(ip, bits)),

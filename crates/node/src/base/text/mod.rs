@@ -85,7 +85,7 @@ pub fn decode_toml(source: impl Read, bytes_max: u64) -> io::Result<String> {
 /// A value without the blanks and the pair of quotes around it.
 pub fn clean(value: &str) -> &str {
     let value = value.trim();
-    let unquoted = |quote| value.strip_prefix(quote)?.strip_suffix(quote).map(str::trim);
+    let unquoted = |quote| value.strip_circumfix(quote, quote).map(str::trim);
     unquoted('"').or_else(|| unquoted('\'')).unwrap_or(value)
 }
 

@@ -1,6 +1,7 @@
 //! `--seed-command`: a shell command that prints seeds.
 
 use std::io;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -44,21 +45,15 @@ pub(super) struct SeedCommand {
     killer: Arc<Mutex<Killer>>,
 }
 
-/// Kills the current run of a command, with all processes that it has started.
-pub(super) struct KillOnDrop<'a>(&'a SeedCommand);
-
-/// Kills a run from another thread, because the search for its processes must not stall the node.
-struct KillInBackground(Killer);
-
 impl SeedCommand {
     pub(super) fn new(line: &str) -> SeedCommand {
         SeedCommand { line: line.to_owned(), killer: Arc::default() }
     }
 
-    /// The agent holds this guard, because its process may exit before the node's tasks are
-    /// dropped.
-    pub(super) fn kill_on_drop(&self) -> KillOnDrop<'_> {
-        KillOnDrop(self)
+    /// A guard that kills the current run, with all processes that it has started. The agent holds
+    /// the guard, because its process may exit before the node's tasks are dropped.
+    pub(super) fn kill_on_drop(&self) -> impl Drop {
+        DropGuard::new(self, |command| kill(&command.killer()))
     }
 
     fn killer(&self) -> MutexGuard<'_, Killer> {
@@ -90,7 +85,7 @@ impl SeedCommand {
         let mut child = Child::start(&mut self.command(), on_stdout, |_| {})
             .map_err(|error| format!("cannot start, because {SHELL} does not run: {error}"))?;
         *self.killer() = child.killer();
-        let _guard = KillInBackground(child.killer());
+        let _guard = DropGuard::new(child.killer(), kill_in_background);
 
         let mut output = Vec::new();
         let exit = {
@@ -159,18 +154,11 @@ impl Discovery for SeedCommand {
     }
 }
 
-impl Drop for KillOnDrop<'_> {
-    fn drop(&mut self) {
-        kill(&self.0.killer());
-    }
-}
-
-impl Drop for KillInBackground {
-    fn drop(&mut self) {
-        let killer = self.0.clone();
-        if std::thread::Builder::new().spawn(move || kill(&killer)).is_err() {
-            kill(&self.0);
-        }
+/// Kills a run from another thread, because the search for its processes must not stall the node.
+fn kill_in_background(killer: Killer) {
+    let for_thread = killer.clone();
+    if std::thread::Builder::new().spawn(move || kill(&for_thread)).is_err() {
+        kill(&killer);
     }
 }
 

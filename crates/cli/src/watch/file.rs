@@ -12,6 +12,7 @@
 //! - If `--validate` fails with the new file in place, the old file returns, and `watch`
 //!   retries as after a failed command.
 
+use std::mem::DropGuard;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -171,9 +172,11 @@ impl RenderedFile {
                 let old =
                     disk::read(&self.path).map_err(|it| format!("it cannot be read: {it}"))?;
                 let is_changed = replace(&self.path, &text)?;
-                let mut rollback = Rollback { path: &self.path, old, is_needed: is_changed };
+                // A guard, because `watch` may also stop during the validation.
+                let rollback =
+                    is_changed.then(|| DropGuard::new(old, |old| roll_back(&self.path, old)));
                 validator.run(Vec::new(), String::new()).await?;
-                rollback.is_needed = false;
+                rollback.map(DropGuard::dismiss);
                 is_changed
             }
             _ => replace(&self.path, &text)?,
@@ -188,22 +191,13 @@ fn replace(path: &Path, text: &str) -> Result<bool, String> {
     block_in_place(|| disk::replace(path, text.as_bytes())).map_err(describe)
 }
 
-/// Brings the old file back if the validation fails, and if `watch` stops during it.
-struct Rollback<'a> {
-    path: &'a Path,
-    old: Option<Vec<u8>>,
-    is_needed: bool,
-}
-
-impl Drop for Rollback<'_> {
-    fn drop(&mut self) {
-        let result = match &self.old {
-            _ if !self.is_needed => Ok(()),
-            Some(old) => disk::replace(self.path, old).map(drop),
-            None => disk::remove(self.path),
-        };
-        if let Err(error) = result {
-            say(&format!("{} keeps contents that are not validated: {error}", self.path.display()));
-        }
+/// Brings back the old contents of the file, or removes a file that did not exist.
+fn roll_back(path: &Path, old: Option<Vec<u8>>) {
+    let result = match old {
+        Some(old) => disk::replace(path, &old).map(drop),
+        None => disk::remove(path),
+    };
+    if let Err(error) = result {
+        say(&format!("{} keeps contents that are not validated: {error}", path.display()));
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
+use std::mem::DropGuard;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -54,12 +55,6 @@ struct Registration {
     calls: mpsc::Receiver<IncomingCall>,
 }
 
-/// A call can be answered until this is dropped.
-struct Waiting {
-    services: Services,
-    id: String,
-}
-
 impl Services {
     fn lock(&self) -> MutexGuard<'_, Registry> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -95,7 +90,8 @@ impl Services {
         let id = format!("{:016x}", RandomState::new().hash_one(()));
         let (reply, answer) = oneshot::channel();
         self.lock().waiting.insert(id.clone(), reply);
-        let _waiting = Waiting { services: self, id: id.clone() };
+        // The call can be answered until this guard is dropped.
+        let _waiting = DropGuard::new(id.clone(), |id| _ = self.lock().waiting.remove(&id));
 
         let time_ms =
             u64::try_from(limit.saturating_sub(ANSWER_TIME).as_millis()).unwrap_or(u64::MAX);
@@ -121,12 +117,6 @@ impl Drop for Registration {
         // In this order, so that the handler of the next client is not removed.
         self.node.stop_serving(&self.name);
         self.services.lock().served.remove(&self.name);
-    }
-}
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        self.services.lock().waiting.remove(&self.id);
     }
 }
 

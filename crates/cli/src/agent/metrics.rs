@@ -127,6 +127,9 @@ fn lag(
 /// Converts OpenMetrics to the Prometheus text format 0.0.4. The samples are the same. The comments
 /// differ: the older format names a counter with its suffix, and knows neither units nor an end
 /// mark.
+///
+/// The encoder of prometheus-client for this format writes the bucket `le="1.0"` as `le="1"`. That
+/// would rename series, and make them differ between the two formats.
 fn prometheus_text(openmetrics: &str) -> String {
     let mut text = String::with_capacity(openmetrics.len() + openmetrics.len() / 8);
     let mut help = None;

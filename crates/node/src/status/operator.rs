@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::inspector::{BUSY_PAUSE, InspectError, Inspector, invalid, replace_controls};
 use super::operation::{Command, Entry, Outcome};
+use crate::base::release::is_too_old;
 use crate::base::task::BoxedCall;
 use crate::rpc::request::{Reply, read_reply};
 use crate::transport::connection::Connection;
@@ -88,9 +89,12 @@ impl Inspector {
         })
     }
 
-    /// A node of another cluster closes the connection too. An inspection tells the two cases apart.
+    /// A node also closes the connection if it is of another cluster, or of an unsupported release.
     async fn why_closed(&self, addresses: &[SocketAddr], deadline: Duration) -> InspectError {
         match self.inspect_at(addresses, deadline).await {
+            Ok(found) if found.view.release.as_deref().is_some_and(is_too_old) => {
+                InspectError::OldRelease(found.view.release)
+            }
             Ok(_) | Err(InspectError::Refused) => InspectError::BrokeOff,
             Err(error) => error,
         }

@@ -171,12 +171,15 @@ fn without_an_announcement_a_member_is_complete_at_its_next_question() {
 
 #[test]
 fn fifty_members_are_complete_although_announcements_are_lost() {
-    let mut cluster = Cluster::new(50, 1);
-    cluster.silent_members = 50;
-    cluster.run_until(FOUNDER_WAIT_MS);
-    cluster.write_at_founder(1);
-    let delay_ms = cluster.complete();
-    assert!(delay_ms <= 10_000, "{delay_ms} ms");
+    // Each member asks one random peer a second, so the silent founder may be missed in one round.
+    for (silent_members, limit_ms) in [(1, 2_000), (50, 10_000)] {
+        let mut cluster = Cluster::new(50, 1);
+        cluster.silent_members = silent_members;
+        cluster.run_until(FOUNDER_WAIT_MS);
+        cluster.write_at_founder(1);
+        let delay_ms = cluster.complete();
+        assert!(delay_ms <= limit_ms, "{silent_members} silent members: {delay_ms} ms");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use headcount_tests::{Agent, Namespace, eventually, in_namespace, program};
 use tempfile::TempDir;
@@ -24,40 +25,39 @@ impl Hosts {
         Agent::spawn(&name, command)
     }
 
-    /// Returns n1 and n3, which have the same 100 entries.
-    fn first_and_third(&self) -> (Agent, Agent) {
+    /// Returns n1, which runs. The file of n3 has the same 100 entries, and is older than n1's horizon.
+    fn first_and_file(&self) -> Agent {
         let first = self.start(&self.previous, 1, &[]);
+        let mut third = self.start(&self.previous, 3, &[1]);
         for key in 0..100 {
             assert_eq!(first.send("PUT", &format!("/v1/maps/m/{key}"), "v").0, 204);
         }
-        let third = self.start(&self.previous, 3, &[1]);
-        eventually("n3 has all", || run(&third, "wait --members 2 --caught-up").status.success());
-        (first, third)
-    }
-
-    /// Returns n1, which runs. The file of n3 has the same 100 entries, and the same deletions.
-    fn first_and_file(&self) -> Agent {
-        let (first, mut third) = self.first_and_third();
-        raise_horizon(&first);
+        // Over half of the room for deletions, so that a node counts the older ones as forgotten.
+        // Their timestamps are ahead, so that a file can have them all, and still be older.
+        let map = "d".repeat(250);
+        let later = humantime::format_rfc3339(SystemTime::now() + Duration::from_secs(1_800));
+        for key in 0..16_000 {
+            let path = format!("/v1/maps/{map}/{key:0250}?written={later}");
+            assert_eq!(first.send("DELETE", &path, "").0, 204);
+        }
         eventually("n3 has all", || run(&third, "wait --caught-up").status.success());
         third.signal("TERM");
         third.wait();
         first
     }
 
-    /// Returns n1, which runs. The file of n3 is older than the horizon of n1, and has five entries
-    /// that n1 lacks, as after forgotten deletions.
-    fn first_and_outdated_file(&self, namespace: &Namespace) -> Agent {
-        let (first, mut third) = self.first_and_third();
+    /// Gives the file of n3 five old entries that n1 lacks, as after forgotten deletions.
+    fn add_outdated_entries(&self, namespace: &Namespace) {
+        let mut third = self.start(&self.previous, 3, &[1]);
+        assert!(run(&third, "wait --members 2 --caught-up").status.success());
         namespace.partition(&["127.0.0.3"], &["127.0.0.1"]);
         for key in 100..105 {
-            assert_eq!(third.send("PUT", &format!("/v1/maps/m/{key}"), "v").0, 204);
+            let path = format!("/v1/maps/m/{key}?written=2020-01-01T00:00:00Z");
+            assert_eq!(third.send("PUT", &path, "v").0, 204);
         }
         third.signal("TERM");
         third.wait();
         namespace.heal();
-        raise_horizon(&first);
-        first
     }
 
     /// Starts n2, which can join, but completes no transfer.
@@ -66,14 +66,6 @@ impl Hosts {
         let second = self.start(&self.previous, 2, &[1]);
         eventually("n2 has joined", || second.members().len() > 1);
         second
-    }
-}
-
-/// Fills over half of the room for deletions, so that the agent counts older ones as forgotten.
-fn raise_horizon(agent: &Agent) {
-    let map = "d".repeat(250);
-    for key in 0..16_000 {
-        assert_eq!(agent.send("DELETE", &format!("/v1/maps/{map}/{key:0250}"), "").0, 204);
     }
 }
 
@@ -112,7 +104,8 @@ fn an_old_file_revives_nothing_although_most_peers_take_no_connection() {
     let Some(previous) = previous() else { return };
     in_namespace("an_old_file_revives_nothing_although_most_peers_take_no_connection", |net| {
         let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
-        let first = hosts.first_and_outdated_file(net);
+        let first = hosts.first_and_file();
+        hosts.add_outdated_entries(net);
         let others = [2, 4, 5].map(|host| hosts.start(&hosts.previous, host, &[1]));
         assert!(others.iter().all(|it| run(it, "wait --members 4 --caught-up").status.success()));
         [1, 4, 5].into_iter().for_each(|host| refuse_tcp(net, 3, host));
@@ -130,7 +123,7 @@ fn a_peer_that_has_started_an_empty_cluster_drops_nothing() {
         hosts.first_and_file().kill();
         let second = hosts.start(&hosts.previous, 2, &[]);
         // After 3 s, it counts as a running cluster.
-        std::thread::sleep(std::time::Duration::from_secs(5));
+        std::thread::sleep(Duration::from_secs(5));
         let third = hosts.start(program(), 3, &[2]);
         eventually("n3 has restored its maps", || third.log().contains("restored its shared maps"));
         assert_eq!(entries(&third), 100, "{}", third.log());
@@ -143,7 +136,8 @@ fn an_empty_peer_releases_no_file_while_the_full_one_takes_no_connection() {
     let Some(previous) = previous() else { return };
     in_namespace("an_empty_peer_releases_no_file_while_the_full_one_takes_no_connection", |net| {
         let hosts = Hosts { folder: tempfile::tempdir().unwrap(), previous };
-        let first = hosts.first_and_outdated_file(net);
+        let first = hosts.first_and_file();
+        hosts.add_outdated_entries(net);
         let _second = hosts.empty_peer(net);
         refuse_tcp(net, 3, 1);
         let third = hosts.start(program(), 3, &[2]);

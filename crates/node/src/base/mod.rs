@@ -8,3 +8,8 @@ pub mod release;
 pub mod stats;
 pub(crate) mod task;
 pub mod text;
+#[cfg(feature = "testing")]
+pub(crate) mod watch;
+
+#[cfg(not(feature = "testing"))]
+pub(crate) use tokio::sync::watch;

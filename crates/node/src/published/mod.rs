@@ -22,8 +22,8 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use dashmap::DashMap;
 use headcount_state::{MemberId, Name, Status, Time};
 use headcount_swim::{Event, Member, Members, Stored};
+use tokio::sync::Notify;
 use tokio::sync::broadcast::{self, WeakSender};
-use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use self::key_holders::{KeyHolders, SortedMembers};
@@ -31,6 +31,7 @@ use self::reading::Reading;
 use self::saves::Saves;
 use self::state::Published;
 use crate::base::clock::{Clock, WallClock, WallSteps};
+use crate::base::watch;
 use crate::diagnosis::ReportedProblems;
 use crate::presence::doubt::Doubt;
 use crate::presence::saved::SavedPeer;
@@ -66,7 +67,7 @@ pub(crate) struct Shared {
     pub(crate) verdicts: Notify,
     /// The node is frozen while this channel has a receiver.
     #[cfg(feature = "testing")]
-    pub(crate) frozen: watch::Sender<()>,
+    pub(crate) frozen: tokio::sync::watch::Sender<()>,
     key_holders: Mutex<KeyHolders>,
     events: WeakSender<SharedEvent>,
     /// Wakes those who wait for readiness. The channel closes once the driver and its sockets are
@@ -118,7 +119,7 @@ impl Shared {
             saves_maps: AtomicBool::new(false),
             verdicts: Notify::new(),
             #[cfg(feature = "testing")]
-            frozen: watch::Sender::new(()),
+            frozen: tokio::sync::watch::Sender::new(()),
             problems,
             jobs: Arc::default(),
             wall,

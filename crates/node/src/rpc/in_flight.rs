@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::base::watch;
 use crate::rpc::service::CallScope;
 
 /// The wait for calls that peers began before they learned of the leave. It covers a new connection

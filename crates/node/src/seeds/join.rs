@@ -122,6 +122,7 @@ pub(crate) async fn join(
 
     while !report.joined() && report.is_pending() {
         tokio::select! {
+            biased;
             Some(done) = lookups.join_next() => {
                 let Ok((found, seed)) = done else { return };
                 report.seeds.retain(|r| r.seed != seed || r.outcome != SeedOutcome::Pending);

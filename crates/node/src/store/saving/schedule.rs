@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -11,6 +10,7 @@ use super::check::{CHECKS_LATE_AFTER, Verdict, check};
 use super::restore::{self, Action};
 use super::saver::MapSaver;
 use crate::base::task::boxed;
+use crate::base::watch;
 use crate::diagnosis::{Problem, ProblemKind};
 use crate::store::Store;
 use crate::store::status::Status;

@@ -32,7 +32,8 @@ crates/swim/src/detector
     timing
 
 crates/node/src
-    internal testing
+    internal
+    testing
     start
     driver
     net

@@ -5,6 +5,7 @@ pub(crate) mod error;
 pub(crate) mod listing;
 pub(crate) mod random;
 pub mod release;
+pub(crate) mod simulated;
 pub mod stats;
 pub(crate) mod task;
 pub mod text;

@@ -13,6 +13,8 @@ use tokio::task::JoinHandle;
 use tracing::Span;
 use tracing::level_filters::LevelFilter;
 
+use super::simulated;
+
 const SPAN_TARGET: &str = "headcount::span";
 
 /// Creates the span that names a node in the log.
@@ -53,7 +55,10 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 ) -> JoinHandle<T> {
     let span = node_span();
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(move || span.in_scope(work));
-    tokio::task::spawn_blocking(work)
+    match simulated::is_active() {
+        true => tokio::spawn(boxed(async { work() })),
+        false => tokio::task::spawn_blocking(work),
+    }
 }
 
 /// Unlike tokio's `yield_now`, this wakes an idle thread. That thread can continue the task, and

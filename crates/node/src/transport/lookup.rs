@@ -14,6 +14,7 @@ use std::{process, thread};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::base::simulated;
 use crate::base::task::BoxedCall;
 use crate::base::text::ambiguity;
 
@@ -122,6 +123,18 @@ async fn lookup_with(
     }
     let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let (host, port) = parts.ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "no port"))?;
+    let mut addresses = match simulated::is_active() {
+        true => simulated::addresses_of(host).into_iter().map(|ip| (ip, 0).into()).collect(),
+        false => ask(host, resolver).await?,
+    };
+    addresses.iter_mut().for_each(|address| address.set_port(port));
+    match addresses.is_empty() {
+        true => Err(io::Error::new(ErrorKind::NotFound, "the name has no address")),
+        false => Ok(addresses),
+    }
+}
+
+async fn ask(host: &str, resolver: impl FnOnce(&str) -> Answer + Send + 'static) -> Answer {
     let (sender, receiver) = mpsc::channel();
     // This is the only strong reference, so dropping this future ends the blocking task.
     let sender = Arc::new(sender);
@@ -129,12 +142,7 @@ async fn lookup_with(
     // A blocking task keeps the paused clock of a test from jumping to the timeout.
     let answer = timeout(TIMEOUT, spawn_blocking(move || receiver.recv())).await;
     let silent = |_| io::Error::new(ErrorKind::TimedOut, "no answer from the name server");
-    let mut addresses = answer.map_err(silent)??.map_err(io::Error::other)??;
-    addresses.iter_mut().for_each(|address| address.set_port(port));
-    match addresses.is_empty() {
-        true => Err(io::Error::new(ErrorKind::NotFound, "the name has no address")),
-        false => Ok(addresses),
-    }
+    answer.map_err(silent)??.map_err(io::Error::other)?
 }
 
 /// Adds a caller to the lookup of `host`, and starts the lookup unless it is running.

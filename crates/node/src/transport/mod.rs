@@ -139,4 +139,11 @@ pub trait Transport: Send + Sync + 'static {
     fn refuses_datagrams(&self, _to: SocketAddr) -> impl Future<Output = bool> + Send + 'static {
         std::future::ready(false)
     }
+
+    /// The start time in Unix milliseconds and the random seed of a node on the in-memory network, so
+    /// that a test repeats. Any other node takes both from the system.
+    #[doc(hidden)]
+    fn test_start(&self) -> Option<(u64, u64)> {
+        None
+    }
 }

@@ -26,6 +26,10 @@ impl Transport for Counted {
         self.0.local()
     }
 
+    fn test_start(&self) -> Option<(u64, u64)> {
+        self.0.test_start()
+    }
+
     async fn readable(&self) {
         self.0.readable().await;
     }

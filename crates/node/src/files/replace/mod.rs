@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::Builder;
 
+use crate::base::simulated;
+
 /// As in Linux.
 const LINKS_MAX: usize = 40;
 
@@ -109,7 +111,12 @@ pub fn mount_remedy(error: &io::Error) -> Option<&'static str> {
 /// # Errors
 /// Also if the file system cannot sync a folder.
 pub fn sync_folder_of(path: &Path) -> io::Result<()> {
-    File::open(folder_of(path))?.sync_all()
+    sync(&File::open(folder_of(path))?, File::sync_all)
+}
+
+/// Makes a file durable with one of its methods, except in a simulation.
+pub(crate) fn sync(file: &File, method: fn(&File) -> io::Result<()>) -> io::Result<()> {
+    if simulated::is_active() { Ok(()) } else { method(file) }
 }
 
 /// Renames a file to the first free name `PATH.unused-N`, and returns that name.
@@ -213,7 +220,7 @@ impl Draft {
     /// # Errors
     /// The target is unchanged then.
     pub fn commit(mut self) -> io::Result<File> {
-        self.file.sync_all()?;
+        sync(&self.file, File::sync_all)?;
         fs::rename(&self.path.path, &self.target)?;
         self.path.is_renamed = true;
         Ok(self.file)

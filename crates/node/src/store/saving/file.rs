@@ -190,7 +190,7 @@ impl MapFile {
     fn copy(&self, path: &Path, to: &Path) -> io::Result<()> {
         let bytes = self.file.metadata()?.len();
         room::check(&self.file, bytes, bytes)?;
-        fs::copy(path, to).and_then(|_| File::open(to)?.sync_all())
+        fs::copy(path, to).and_then(|_| replace::sync(&File::open(to)?, File::sync_all))
     }
 
     /// Lets `write` add pages after the last whole one, and returns its result.
@@ -201,7 +201,8 @@ impl MapFile {
         self.find_end()?;
         self.file.set_len(self.bytes())?;
         self.file.seek(SeekFrom::End(0))?;
-        let result = write(&mut self.file).and_then(|it| self.file.sync_data().map(|()| it));
+        let result = write(&mut self.file)
+            .and_then(|it| replace::sync(&self.file, File::sync_data).map(|()| it));
         // The next append would overwrite these pages, so they would only take room.
         let result = result.inspect_err(|_| _ = self.file.set_len(self.bytes()))?;
         self.end = Some(self.file.stream_position()?);

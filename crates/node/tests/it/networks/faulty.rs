@@ -112,6 +112,10 @@ impl Transport for Faulty {
         self.memory.local()
     }
 
+    fn test_start(&self) -> Option<(u64, u64)> {
+        self.memory.test_start()
+    }
+
     async fn readable(&self) {
         self.memory.readable().await;
     }

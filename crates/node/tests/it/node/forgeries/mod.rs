@@ -17,6 +17,7 @@ use super::harness::{
     PERIOD, cluster, cluster_name, loopback_builder, start, wait_for_status, wait_until,
     with_timeout,
 };
+use crate::jobs::in_virtual_time;
 
 /// Numbers of the statuses in the protocol.
 const ALIVE: u64 = 0;
@@ -257,10 +258,23 @@ async fn heartbeats_of_a_stranger_do_not_keep_a_dead_member_alive() {
 
 /// In virtual time, because a node that has stalled accuses nobody, and pings the planted members
 /// for longer.
-#[tokio::test(start_paused = true)]
-async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
-    const PLANTED: usize = 10;
-    let network = Network::new(0);
+/// Until the planted members have failed, the nodes also choose them as observers and gossip targets.
+/// Those choices are random, and so is how many nodes investigate a member at once. So the bound of the
+/// datagrams is one of their mean; single runs have a standard deviation of 4 % of it.
+#[test]
+fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
+    let seeds = headcount_tiers::seeds(0..10, 1_000);
+    let counts = Vec::from_iter(seeds.map(|seed| in_virtual_time(plant_addresses(seed))));
+    let mean = counts.iter().sum::<usize>() / counts.len();
+    // Pings until they are failed, questions and gossip; then one ping a period to any of them.
+    assert!((PLANTED..=3 * (PLANTED * 15 + 30)).contains(&mean), "{counts:?}");
+}
+
+const PLANTED: usize = 10;
+
+/// Returns how many datagrams three nodes send to the address of the planted members.
+async fn plant_addresses(seed: u64) -> usize {
+    let network = Network::new(seed);
     let nodes = cluster_on(&network, &["a", "b", "c"]).await;
     let (mut stranger, mut third_party) = (bind(&network, 4), bind(&network, 5));
     let planted = |number: usize| {
@@ -290,12 +304,8 @@ async fn planted_addresses_get_few_datagrams_and_hardly_any_streams() {
     let _ = tokio::time::timeout(30 * PERIOD, counting).await;
     assert!(nodes.iter().all(|node| node.members().live_len() == 3));
     assert!(nodes.iter().all(|node| node.members().len() == 3 + PLANTED), "the claims were merged");
-    // Pings until they are failed, questions and gossip; then one ping a period to any of them.
-    assert!(
-        (PLANTED..=nodes.len() * (PLANTED * 15 + 30)).contains(&datagrams),
-        "{datagrams} datagrams"
-    );
     assert!(streams <= nodes.len() * PLANTED * 2, "{streams} streams");
+    datagrams
 }
 
 #[tokio::test(start_paused = true)]

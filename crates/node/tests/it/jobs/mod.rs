@@ -4,7 +4,6 @@
 mod blocked_runtime;
 mod doubts;
 mod failures;
-mod histories;
 mod joining;
 mod journal;
 mod key_lists;

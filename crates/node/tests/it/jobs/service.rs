@@ -8,11 +8,10 @@ use std::time::Duration;
 use headcount::ownership::{Job, Jobs};
 use headcount::testing::Cluster;
 use headcount::{Builder, Doubt, Node, WeakNode};
-use tokio::sync::Notify;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::journal::Journal;
-use super::{CALM, Outcome, SECOND, is_worker, keys, work_list};
+use super::{CALM, Outcome, SECOND, is_worker, keys};
 
 pub(super) const KEYS: usize = 24;
 pub(super) const GRACE: Duration = Duration::from_secs(10);
@@ -34,12 +33,8 @@ pub(super) struct Service {
     pub(super) cluster: Cluster,
     pub(super) jobs: BTreeMap<&'static str, Jobs>,
     pub(super) journal: Journal,
-    /// Makes one job panic, fail or return.
-    pub(super) fault: Arc<Notify>,
     first_workers: Vec<&'static str>,
     keys: Vec<String>,
-    /// Whether the jobs follow a shared map instead of `keys`.
-    pub(super) has_map: bool,
     mode: Mode,
     wrong_steps: Arc<AtomicUsize>,
 }
@@ -51,7 +46,6 @@ struct Worker {
     node: WeakNode,
     mode: Mode,
     journal: Journal,
-    fault: Arc<Notify>,
     /// The steps that jobs took in doubt, or without a required quorum.
     wrong_steps: Arc<AtomicUsize>,
 }
@@ -73,17 +67,7 @@ impl Worker {
             if !self.node.upgrade().is_some_and(|node| self.may_work(&node)) {
                 self.wrong_steps.fetch_add(1, Ordering::Relaxed);
             }
-            tokio::select! {
-                biased;
-                () = job.stopping() => {}
-                () = sleep(SECOND / 2) => {}
-                () = self.fault.notified() => match run.number % 3 {
-                    0 => return Ok(()),
-                    1 => return Err("a fault"),
-                    // Unlike `panic!`, this prints nothing.
-                    _ => std::panic::resume_unwind(Box::new(())),
-                },
-            }
+            _ = timeout(SECOND / 2, job.stopping()).await;
         }
         sleep(COMMIT_TIME).await;
         run.commit();
@@ -93,23 +77,12 @@ impl Worker {
 
 impl Service {
     pub(super) async fn start(seed: u64, names: &[&'static str], mode: Mode) -> Service {
-        Service::start_with(seed, names, mode, false).await
-    }
-
-    pub(super) async fn start_with(
-        seed: u64,
-        names: &[&'static str],
-        mode: Mode,
-        has_map: bool,
-    ) -> Service {
         let mut service = Service {
             cluster: Cluster::new(seed),
             jobs: BTreeMap::new(),
             journal: Journal::default(),
-            fault: Arc::default(),
             first_workers: names.to_vec(),
             keys: keys(KEYS),
-            has_map,
             mode,
             wrong_steps: Arc::default(),
         };
@@ -148,15 +121,10 @@ impl Service {
             node: node.downgrade(),
             mode: self.mode,
             journal: self.journal.clone(),
-            fault: self.fault.clone(),
             wrong_steps: self.wrong_steps.clone(),
         };
         let work = move |job| worker.clone().work(job);
-        let jobs = match self.has_map {
-            true => changes.spawn_map_jobs(work_list(&node), work),
-            false => changes.spawn_jobs(&self.keys, work),
-        };
-        self.jobs.insert(name, jobs);
+        self.jobs.insert(name, changes.spawn_jobs(&self.keys, work));
         node
     }
 
@@ -184,27 +152,12 @@ impl Service {
         self.jobs.values().for_each(|jobs| jobs.set_keys(&self.keys));
     }
 
-    /// Checks that each job has the value that all workers have. Returns the keys of the map.
-    fn check_values(&self, step: &str) -> Vec<String> {
-        let maps = Vec::from_iter(self.jobs.keys().map(|name| work_list(self.cluster.node(name))));
-        assert!(maps.iter().all(|map| map.entries() == maps[0].entries()), "the maps after {step}");
-        for run in self.journal.runs().into_iter().filter(|run| run.ended.is_none()) {
-            assert_eq!(
-                maps[0].get(&run.key).as_deref(),
-                Some(&run.value[..]),
-                "{run:?} after {step}"
-            );
-        }
-        maps[0].entries().into_iter().map(|(key, _)| key.to_string()).collect()
-    }
-
     /// Waits, and then checks that every key has `copies` jobs. Returns the members that run them.
     pub(super) async fn check(&self, copies: usize, step: &str) -> String {
         sleep(CALM).await;
         assert_eq!(self.wrong_steps.load(Ordering::Relaxed), 0, "wrong steps until {step}");
         let running = self.journal.running();
-        let keys = if self.has_map { self.check_values(step) } else { self.keys.clone() };
-        let expected = keys.iter().flat_map(|key| std::iter::repeat_n(key, copies));
+        let expected = self.keys.iter().flat_map(|key| std::iter::repeat_n(key, copies));
         assert!(running.iter().map(|(key, _)| key).eq(expected), "after {step}: {running:?}");
         for (name, jobs) in &self.jobs {
             let own = running.iter().filter(|(_, member)| member == name).map(|(key, _)| key);

@@ -1,7 +1,5 @@
 //! The map for the state of owned keys.
 
-mod histories;
-
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -8,13 +8,9 @@ use headcount::Node;
 use headcount::config::Detector;
 use headcount::internal::{ForgetOutcome, NodeInternals};
 use headcount::testing::Cluster;
-use rand::rngs::Xoshiro256PlusPlus;
-use rand::seq::SliceRandom;
-use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
 use super::{DAY, LEAVE, SECOND, SETTLE, address, bans, crash, missing};
-use crate::histories::in_virtual_time;
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 
@@ -133,70 +129,6 @@ async fn forget_has_an_outcome_for_each_name() {
     let outcomes = Vec::from_iter(forgotten.result.into_iter().map(|(_, outcome)| outcome));
     assert_eq!(outcomes, [ForgetOutcome::Forgotten, ForgetOutcome::Live, ForgetOutcome::Unknown]);
     assert_eq!(node.forget(&names).await.unwrap(), ["dead"]);
-}
-
-/// Returns how many changes were confirmed.
-async fn history(seed: u64) -> usize {
-    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-    let folder = tempfile::tempdir().expect("a folder");
-    let folder = folder.path();
-    let mut hosts = HOSTS[..rng.random_range(2..=HOSTS.len())].to_vec();
-    let mut cluster = prepared(seed, folder, &hosts).await;
-    let mut changes = Change::ALL;
-    changes.shuffle(&mut rng);
-
-    let mut confirmed = Vec::new();
-    for change in changes {
-        hosts.shuffle(&mut rng);
-        let (own, others) = (hosts[0], &hosts[1..]);
-        match rng.random_range(0..6) {
-            0 => cluster.cut([own], &others[..rng.random_range(1..=others.len())]),
-            1 => cluster.lose(0.3, &hosts, &hosts),
-            2 => cluster.delay(SECOND / rng.random_range(5..50), &hosts, &hosts),
-            _ => {}
-        }
-        sleep(SECOND.mul_f64(rng.random())).await;
-        confirmed.extend(change.make(cluster.node(own)).await.is_none().then_some(change));
-
-        // Either the node with its file is lost, or all other files are, or all hosts only crash.
-        let (ended, lost): (&[&str], &[&str]) = match rng.random_range(0..3) {
-            0 => (&hosts[..1], &hosts[..1]),
-            1 => (&hosts, others),
-            _ => (&hosts, &[]),
-        };
-        for host in ended {
-            if rng.random_bool(0.3) {
-                cluster.node(host).leave(LEAVE).await;
-            }
-            crash(&mut cluster, folder, host).await;
-        }
-        lost.iter().for_each(|host| _ = fs::remove_file(folder.join(host)));
-        cluster.heal();
-        for host in ended.iter().rev() {
-            start(&mut cluster, folder, host).await;
-        }
-        cluster.agreement().await;
-        sleep(SETTLE * 2).await;
-        for (node, change) in
-            cluster.nodes().flat_map(|node| confirmed.iter().map(move |it| (node, it)))
-        {
-            assert!(change.holds_at(node), "{} has lost {change:?}", node.name());
-        }
-    }
-    confirmed.len()
-}
-
-#[test]
-fn confirmed_changes_hold_in_random_histories() {
-    let seeds = headcount_tiers::seeds(0..10, 500);
-    let mut confirmed = 0;
-    for seed in seeds.clone() {
-        confirmed += std::panic::catch_unwind(|| in_virtual_time(history(seed))).unwrap_or_else(|_| {
-            panic!("replay with: HEADCOUNT_TEST_SEED={seed} cargo test -p headcount --test it confirmed_changes_hold")
-        });
-    }
-    eprintln!("{confirmed} changes were confirmed");
-    assert!(confirmed >= 2 * seeds.count(), "too few changes were checked");
 }
 
 #[tokio::test(start_paused = true)]

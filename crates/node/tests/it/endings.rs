@@ -9,7 +9,7 @@ use headcount::testing::{Network, freeze};
 use headcount::{Node, Serving};
 use tokio::time::{sleep, timeout};
 
-use super::{SECOND, at_once};
+const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Ending {
@@ -139,6 +139,6 @@ async fn observe(ending: Ending) -> Outcome {
             None => false,
         },
         write_arrives: peer.store().map("map", None).get("key").is_some(),
-        events_end: matches!(at_once(events.next()), Some(None)),
+        events_end: matches!(timeout(Duration::ZERO, events.next()).await, Ok(None)),
     }
 }

@@ -6,14 +6,16 @@ use headcount::Node;
 use headcount::store::{Changes, Error, Published};
 use tokio::time::Instant;
 
-use super::keys::STORE_BYTES;
-use super::world::{Process, World};
-use super::{SECOND, at_once, numbers, value};
+use crate::SECOND;
+use crate::hosts::Process;
+use crate::keys::STORE_BYTES;
+use crate::setup::Random;
+use crate::world::{World, at_once, ensure, numbers, value};
 
 /// The most that a message takes of the limit beside its content.
 const OVERHEAD_BYTES: usize = 32 + "messages/63".len() + 17 + "topic".len();
 
-pub(super) struct State {
+pub(crate) struct State {
     /// The time and the length of each message that this process has published.
     published: Vec<(Instant, usize)>,
     subscription: Changes<Published>,
@@ -25,7 +27,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new(node: &Node) -> State {
+    pub(crate) fn new(node: &Node) -> State {
         let subscription = node.store().subscribe("topic");
         State {
             published: Vec::new(),
@@ -40,31 +42,32 @@ impl State {
     }
 
     /// What the messages take that need not make room: the recent ones, and the newest.
-    pub(super) fn kept_bytes(&self) -> usize {
+    pub(crate) fn kept_bytes(&self) -> usize {
         let kept = self.published.iter().rev().take(self.recent().max(1));
         kept.map(|(_, bytes)| OVERHEAD_BYTES + bytes).sum()
     }
 }
 
-pub(super) fn publish_any(world: &mut World, process: &Process) {
-    let (count, bytes) = [(1, 20), (1, 20), (1, 8_000), (3, 3_000), (40, 20)][world.pick(5)];
-    (0..count).for_each(|_| publish(process, bytes));
+pub(crate) fn publish_any(world: &World, process: &Process, random: &mut Random) {
+    let (count, bytes) = random.pick(&[(1, 20), (1, 20), (1, 8_000), (3, 3_000), (40, 20)]);
+    (0..count).for_each(|_| publish(world, process, bytes));
 }
 
 /// Only the documented limits may refuse a message.
-pub(super) fn publish(process: &Process, bytes: usize) {
-    let mut state = process.state();
-    let content = value([process.number, state.messages.published.len()], bytes);
-    let needed = state.keys.bytes() + state.messages.kept_bytes() + OVERHEAD_BYTES + content.len();
-    match process.node.store().publish("topic", &content) {
-        Ok(()) => state.messages.published.push((Instant::now(), content.len())),
-        Err(Error::TooFast) => assert_eq!(state.messages.recent(), 64),
-        Err(error) => assert!(needed > STORE_BYTES, "{process}: {error}"),
-    }
+pub(crate) fn publish(world: &World, process: &Process, bytes: usize) {
+    let state = &mut *process.messages.borrow_mut();
+    let content = value([process.number, state.published.len()], bytes);
+    let needed =
+        process.keys.borrow().bytes() + state.kept_bytes() + OVERHEAD_BYTES + content.len();
+    let result = process.node.store().publish("topic", &content);
+    let is_limit =
+        if result == Err(Error::TooFast) { state.recent() == 64 } else { needed > STORE_BYTES };
+    ensure!(world, Messages, result.is_ok() || is_limit, "{process}: {result:?}");
+    state.published.extend(result.is_ok().then(|| (Instant::now(), content.len())));
 }
 
-pub(super) fn read(reader: &Process) {
-    let state = &mut reader.state().messages;
+pub(crate) fn read(world: &World, reader: &Process) {
+    let state = &mut *reader.messages.borrow_mut();
     while let Some(published) = at_once(state.subscription.next()).flatten() {
         match published {
             Published::Missed { member, count } => {
@@ -75,30 +78,32 @@ pub(super) fn read(reader: &Process) {
                 let next = state.next.insert(publisher, number + 1).unwrap_or(0);
                 let missed = state.missed.entry(member.to_string()).or_default();
                 let rest = number.checked_sub(next).and_then(|gap| missed.checked_sub(gap));
-                *missed =
-                    rest.unwrap_or_else(|| panic!("{number} of process {publisher} at {reader}"));
-                // Only a process from before the reader leaves a rest.
-                assert!(*missed == 0 || reader.number > 0, "{missed} too many at {reader}");
+                // Only an earlier process with that name leaves a rest.
+                let is_right = rest.is_some_and(|rest| rest == 0 || publisher >= world.setup.size);
+                ensure!(
+                    world,
+                    Messages,
+                    is_right,
+                    "{reader} gets {number} of process {publisher}, not {next}"
+                );
+                *missed = rest.unwrap_or(0);
             }
         }
     }
 }
 
-pub(super) fn has_last(reader: &Process, publisher: &Process) -> bool {
-    let published = publisher.state().messages.published.len();
-    let state = &reader.state().messages;
+pub(crate) fn has_last(world: &World, reader: &Process, publisher: &Process) -> bool {
+    read(world, reader);
+    let (published, state) =
+        (publisher.messages.borrow().published.len(), reader.messages.borrow());
     let missed = state.missed.get(publisher.node.name()).copied().unwrap_or(0);
     let next = state.next.get(&publisher.number).copied().unwrap_or(0);
     (next..=next + missed).contains(&published)
 }
 
-pub(super) fn differ(reader: &Process, publisher: &Process) -> Option<&'static str> {
-    read(reader);
-    (!has_last(reader, publisher)).then_some("their messages")
-}
-
 /// The subscription of a stopped node delivers what had arrived, and then ends.
-pub(super) fn check_ended(process: &Process) {
-    read(process);
-    assert_eq!(at_once(process.state().messages.subscription.next()), Some(None), "{process}");
+pub(crate) fn check_ended(world: &World, process: &Process) {
+    read(world, process);
+    let next = at_once(process.messages.borrow_mut().subscription.next());
+    ensure!(world, Messages, next == Some(None), "the subscription of {process} outlives its node");
 }

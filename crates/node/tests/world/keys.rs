@@ -235,7 +235,7 @@ pub(crate) fn differ(world: &World, reader: &Process, writer: &Process) -> Optio
         "their keys"
     } else if !store.prefix(PROCESS).iter().all(is_of_live_host) {
         "the keys of dead members"
-    } else if !store.prefix("leader/").is_empty() {
+    } else if store.get(name, "leader/group").is_some() {
         "expired keys"
     } else {
         (watched != last.filter(|_| serves)).then_some("the watch of serving members")?

@@ -109,16 +109,14 @@ fn random_histories_keep_every_promise() {
     let mut failures = Vec::new();
     for (wrong, seeds) in &found {
         eprintln!("{wrong:?}: {} {:?}", seeds.len(), &seeds[..seeds.len().min(12)]);
-        match wrong.ceiling() {
-            _ if EXPECTED.contains(wrong) => {}
-            Some(ceiling) if seeds.len() <= ceiling * count.div_ceil(COUNTED_HISTORIES) => {}
-            Some(_) => failures.push(format!("{wrong:?} exceeds its ceiling")),
-            None => failures.push(format!("{wrong:?} with the seed {}", seeds[0])),
+        if seeds.len() > wrong.ceiling() * count.div_ceil(COUNTED_HISTORIES) {
+            failures
+                .push(format!("{wrong:?} exceeds its ceiling, first with the seed {}", seeds[0]));
         }
     }
     // A replay of one whole history also explains an expected fault.
     let is_replay = count == 1 && std::env::var_os(STEPS_VARIABLE).is_none();
-    let faults = found.iter().filter(|(wrong, _)| wrong.ceiling().is_none());
+    let faults = found.iter().filter(|(wrong, _)| !wrong.is_limit());
     let first = faults.min_by_key(|(wrong, _)| EXPECTED.contains(wrong));
     if let Some((wrong, seeds)) =
         first.filter(|it| is_replay || count > 1 && !EXPECTED.contains(it.0))

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use headcount::Node;
-use headcount::store::{Changes, EntryChange, SharedMap};
+use headcount::store::{Changes, EntryChange, Key, SharedMap};
 use tokio::time::{Instant, sleep};
 
 use crate::SECOND;
@@ -59,12 +59,15 @@ pub(crate) fn put(
     Some(number)
 }
 
-pub(crate) fn write(world: &Rc<World>, process: &Rc<Process>, random: &mut Random) {
+fn deletable(world: &World, process: &Process) -> Vec<Key> {
     let ledger = world.ledger.borrow();
     let is_deleted = |key: &str| ledger.removals.contains_key(&format!("{ENTRY}{key}"));
-    let deletable =
-        map(&process.node).keys().into_iter().filter(|it| it.starts_with('e') && !is_deleted(it));
-    let deletable = Vec::from_iter(deletable);
+    let keys = map(&process.node).keys().into_iter();
+    keys.filter(|key| key.starts_with('e') && !is_deleted(key)).collect()
+}
+
+pub(crate) fn write(world: &Rc<World>, process: &Rc<Process>, random: &mut Random) {
+    let (ledger, deletable) = (world.ledger.borrow(), deletable(world, process));
     let overwritten = format!("v{}", random.below(4));
     let (key, bytes) = match random.below(5) {
         0 | 1 if !deletable.is_empty() => {
@@ -100,9 +103,16 @@ pub(crate) async fn confirm(world: &World, process: &Process, key: &str, number:
     }
 }
 
-/// Deletes so many entries of another map that the nodes may forget earlier deletions. These deletions
-/// may then expire, or be overwritten.
+/// Deletes a few entries, and then so many of another map that the nodes may forget the first deletions.
+/// The later ones may then expire, or be overwritten.
 pub(crate) async fn purge(world: &World, process: &Process, random: &mut Random) {
+    for key in deletable(world, process).iter().take(random.below(4)) {
+        let Some(number) = put(world, process, key, None) else { return };
+        confirm(world, process, key, number).await;
+        if !process.runs() {
+            return;
+        }
+    }
     let (count, ending) = (100 + random.below(400), random.below(3));
     world.note(format!(
         "{process} deletes {count} entries, and {}",
@@ -126,7 +136,9 @@ pub(crate) fn observe(world: &World, process: &Process) {
             EntryChange::Set { key, value } => {
                 let (name, number) = (format!("{ENTRY}{key}"), numbers(&value)[0]);
                 let before = holdings.shown.insert(name.clone(), number);
-                ensure!(world, Stream, before < Some(number), "{process} sees an old {key} again");
+                // The correction of a timestamp repeats the value.
+                let is_new = before < Some(number + usize::from(world.has_wrong_clock.get()));
+                ensure!(world, Stream, is_new, "{process} sees an old {key} again");
                 holdings.hold(&name, number, Some(COPY_SAVED_AFTER));
                 if let Some(deleted) = key.strip_prefix(MARKER).map(|it| format!("{ENTRY}{it}")) {
                     let deletion = world.ledger.borrow().removals[&deleted];

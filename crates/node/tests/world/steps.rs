@@ -229,6 +229,7 @@ impl World {
             Kind::WrongClock if is_healthy && all.len() >= 4 => {
                 let days = random.pick(&[-3_650, -2, 2, 1_000]);
                 self.note(format!("the clock of {process} is {days} days ahead"));
+                self.has_wrong_clock.set(true);
                 self.simulation.set_clock(process.node.address().ip(), days * 86_400_000);
                 sleep(25 * SECOND).await;
                 let kind = random.pick(&[Kind::Work, Kind::Deploy, Kind::Ban, Kind::Set]);

@@ -67,6 +67,8 @@ pub(crate) struct World {
     pub(crate) detection_time: Cell<Duration>,
     /// All hosts have settled as one cluster without a doubt, and no fault has followed.
     pub(crate) is_calm: Cell<bool>,
+    /// Whether a clock is wrong, or has been.
+    pub(crate) has_wrong_clock: Cell<bool>,
     /// The number of steps and operations in progress.
     pub(crate) tasks: Cell<usize>,
     pub(crate) calls: calls::Log,
@@ -133,6 +135,7 @@ impl World {
             links: RefCell::new(vec![vec![Link::default(); size]; size]),
             detection_time: Cell::new(setup.detection_times.iter().copied().max().expect("a host")),
             is_calm: Cell::new(false),
+            has_wrong_clock: Cell::new(false),
             tasks: Cell::new(0),
             calls: calls::Log::default(),
             doubts: RefCell::new(doubts::Truth::new(size)),

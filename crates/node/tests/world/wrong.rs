@@ -91,11 +91,20 @@ pub(crate) enum Wrong {
 }
 
 impl Wrong {
-    /// How many of [`COUNTED_HISTORIES`] may show a limit. `None` for a fault.
-    pub(crate) fn ceiling(self) -> Option<usize> {
-        Some(match self {
-            _ if self < Wrong::LastOfItsSide => return None,
-            _ => 1_000,
-        })
+    /// Whether the manual excuses it.
+    pub(crate) fn is_limit(self) -> bool {
+        self >= Wrong::LastOfItsSide
+    }
+
+    /// How many of [`COUNTED_HISTORIES`] may show it: about twice as many as do.
+    pub(crate) fn ceiling(self) -> usize {
+        match self {
+            _ if !self.is_limit() && !EXPECTED.contains(&self) => 0,
+            Wrong::ParametersDiffer | Wrong::ValueDropped => 90,
+            Wrong::ForgottenDeletion => 40,
+            Wrong::NoCommonSeed | Wrong::SurvivorWithoutWills => 14,
+            Wrong::EntryRevived | Wrong::EntrySetAside | Wrong::FoundsBesidePeerThatLeft => 6,
+            _ => 3,
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use headcount_state::MemberId;
-use headcount_store::{HandOver, Item, Message, Update};
+use headcount_store::{HandOver, Item, Message, Span, Update};
 use tokio::time::{Instant, sleep};
 
 use crate::store::{ASK_INTERVAL, Store};
@@ -49,6 +49,8 @@ pub(super) struct Receipt {
     pub(super) is_leaving: bool,
     /// The ids of the entries that are too far ahead of the peer's clock. The peer has all others.
     pub(super) refused: BTreeSet<u64>,
+    /// The peer's span. Release 0.3.0 tells none.
+    pub(super) span: Option<Span>,
 }
 
 impl Store {
@@ -59,7 +61,7 @@ impl Store {
         mut entries: HandOver,
         purpose: Purpose,
     ) -> Option<Receipt> {
-        let mut receipt = Receipt { peer, is_leaving: false, refused: BTreeSet::new() };
+        let mut receipt = Receipt { peer, is_leaving: false, refused: BTreeSet::new(), span: None };
         if entries.unlisted_len() > purpose.listed_max() {
             let comparison = self.lock().comparison();
             let reply = self.send(comparison, purpose, &mut receipt).await?;
@@ -108,6 +110,7 @@ impl Store {
             },
         };
         receipt.is_leaving |= reply.is_leaving;
+        receipt.span = reply.span;
         (!receipt.is_leaving || purpose == Purpose::Flush).then_some(reply)
     }
 }

@@ -1,14 +1,14 @@
 //! What a member may do with the entries of its saved copy of the maps.
 //!
-//! A peer forgets its oldest deletions. Its *horizon* is the time before which it may have done so.
-//! A copy that was last current before a horizon may hold entries that were deleted since. So a
-//! member *withholds* its copy until the driver has checked it against the horizons of its peers.
+//! A peer forgets its oldest deletions. Its *horizon*, a part of its [`Span`], is the time before which
+//! it has done so. A copy that was last current before a horizon may hold entries that were deleted
+//! since. So a member *withholds* its copy until the driver has checked it against its peers.
 //! Withheld entries count in comparisons, so that the member fetches only the difference.
 
 use crate::message::Message;
 use crate::shared::Origin;
+use crate::span::Span;
 use crate::store::Store;
-use crate::store::maps::TOMBSTONE_LIMIT_DIVISOR;
 
 /// One step shows this many entries, because the store is locked meanwhile.
 const SHOWN_PER_STEP: usize = 1_024;
@@ -64,25 +64,32 @@ impl Store {
         self.saved_ms = unix_ms;
     }
 
-    /// The timestamp before which this member may have forgotten a deletion.
-    pub fn horizon_ms(&self) -> u64 {
-        // A member that has fetched its tombstones cannot know what its peers had forgotten. Half
-        // the limit counts as full, because tombstones also expire or are overwritten.
-        let half = self.limits.shared_bytes / TOMBSTONE_LIMIT_DIVISOR / 2;
-        let oldest = self.shared.excess_tombstone(half).and_then(|id| self.shared.get(id));
-        oldest.map_or(0, |oldest| oldest.written_ms.saturating_add(1)).max(self.forgotten_before_ms)
+    /// The span of this member's entries, including the withheld ones.
+    pub fn span(&self) -> Span {
+        self.span
     }
 
-    /// Adds this member's horizon to a reply. `has_data`: whether it has received its cluster's
-    /// data. Otherwise it may lack an entry that nobody has deleted.
+    /// The span for a peer that has all entries that this member sends. `None` while it withholds some.
+    pub fn span_to_pass(&self) -> Option<Span> {
+        (!self.is_withholding()).then_some(self.span)
+    }
+
+    /// Records that this member has all entries of a peer or of a log with this span.
+    pub fn inherit(&mut self, span: Span) {
+        self.span = self.span.join(span);
+    }
+
+    /// Adds this member's horizon and span to a reply. `has_data`: whether it has received its
+    /// cluster's data. Otherwise it may lack an entry that nobody has deleted.
     pub fn tell_horizon(&self, has_data: bool, reply: &mut Message) {
         reply.more |= self.saved_copy.is_unread();
         reply.is_complete = has_data && self.saved_copy == SavedCopy::Released;
         reply.horizon_ms = Some(match reply.is_complete {
-            true => self.horizon_ms(),
+            true => self.span.forgotten_before_ms,
             false if self.saved_copy.is_unread() => 0,
-            false => self.horizon_ms().min(self.saved_ms),
+            false => self.span.forgotten_before_ms.min(self.saved_ms),
         });
+        reply.span = Some(self.span);
     }
 
     /// Drops those of these entries that are still withheld. Returns their number.

@@ -2,7 +2,7 @@
 
 use headcount_state::{MemberId, Time};
 use headcount_store::{
-    ChangedKeys, HandOver, Limits, MapName, Message, Output, SavedCopy, SavedEntries, Store,
+    ChangedKeys, HandOver, Limits, MapName, Message, Output, SavedCopy, SavedEntries, Span, Store,
 };
 
 use crate::pair::{pair, set_member, store};
@@ -76,14 +76,14 @@ fn withholding(values: u64, deletions: u64, limits: Limits) -> (Store, SavedEntr
 #[test]
 fn the_deletions_of_a_copy_are_neither_counted_nor_checked() {
     let (owner, saved) = withholding(3, 2, Limits::default());
-    let values = HandOver::of_withheld(&owner, u64::MAX).unwrap();
+    let values = HandOver::of_withheld(&owner, ..).unwrap();
     assert_eq!((saved.restored, values.unlisted_len()), (3, 3));
 }
 
 #[test]
 fn a_member_without_the_data_tells_at_most_the_time_of_its_copy_as_its_horizon() {
-    let (mut owner, _) = withholding(50, 200, Limits { shared_bytes: 40_000, ..Limits::default() });
-    assert!(owner.horizon_ms() > 20);
+    let (mut owner, _) = withholding(50, 0, Limits::default());
+    owner.inherit(Span { since_ms: 1, forgotten_before_ms: 100 });
     owner.set_saved_ms(20);
     let mut reply = Message::default();
     owner.tell_horizon(false, &mut reply);
@@ -94,7 +94,7 @@ fn a_member_without_the_data_tells_at_most_the_time_of_its_copy_as_its_horizon()
 fn a_reader_never_learns_the_key_of_a_hidden_entry_that_is_dropped() {
     let (mut owner, _) = withholding(1, 0, Limits::default());
     let mut changed = ChangedKeys::new(&owner, map(), "");
-    let mut entries = HandOver::of_withheld(&owner, u64::MAX).unwrap();
+    let mut entries = HandOver::of_withheld(&owner, ..).unwrap();
     let id = entries.next_request(&owner, None).unwrap().held[0].item.id();
     assert_eq!(owner.drop_withheld(&[id]), 1);
     assert_eq!(changed.read(&owner), Some(Vec::new()));

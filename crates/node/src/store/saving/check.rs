@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use headcount_store::{HandOver, Item, Message};
+use headcount_store::{HandOver, Item, Message, Span};
 use headcount_swim::{Found, Member};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -35,6 +35,7 @@ pub(super) enum Verdict {
 /// What a peer has replied.
 struct Horizon {
     peer: Member,
+    since_ms: u64,
     before_ms: u64,
     has_data: bool,
 }
@@ -70,7 +71,8 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
         awaited.remove(&peer.id());
         let has_data = reply.is_complete;
         may_learn_more |= reply.more;
-        horizons.push(Horizon { peer, before_ms, has_data });
+        let since_ms = reply.span.unwrap_or(Span::UNRECORDED).since_ms;
+        horizons.push(Horizon { peer, since_ms, before_ms, has_data });
 
         has_cluster |= has_data && store.found() == Found::RunningCluster;
         let late = if has_cluster { LATE_REPLY_TIME_IN_CLUSTER } else { LATE_REPLY_TIME };
@@ -79,7 +81,9 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
     }
 
     let has_data = horizons.iter().any(|it| it.has_data);
-    let latest = horizons.into_iter().max_by_key(|it| (it.before_ms, it.has_data));
+    // A peer whose data is younger than the copy says nothing about it.
+    let rank = |it: &Horizon| (it.since_ms < saved_ms, it.before_ms, it.has_data);
+    let latest = horizons.into_iter().max_by_key(rank);
     let Some(latest) = latest else { return Verdict::NoAnswer };
     let is_patient = lasted < CHECKS_LATE_AFTER;
     if !has_cluster && is_patient && (may_learn_more || !awaited.is_empty()) {
@@ -91,12 +95,17 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
     outdated(&store, &latest, saved_ms).await.map_or(Verdict::NoAnswer, Verdict::Outdated)
 }
 
-/// The ids of the withheld entries that a peer lacks, and may have deleted.
+/// The ids of the withheld entries that a peer lacks, and has deleted.
+///
+/// That needs `since < entry <= copy < horizon`. The peer may never have had an entry from before its
+/// span, or one that was written while the copy was not current. And the copy has every deletion from
+/// before its own time.
 async fn outdated(store: &Store, horizon: &Horizon, saved_ms: u64) -> Option<Vec<u64>> {
     if horizon.before_ms <= saved_ms {
         return Some(Vec::new());
     }
-    let entries = HandOver::of_withheld(&store.lock(), horizon.before_ms);
+    let written_ms = horizon.since_ms.saturating_add(1)..=saved_ms;
+    let entries = HandOver::of_withheld(&store.lock(), written_ms);
     lacked(store, horizon, entries).await
 }
 

@@ -24,6 +24,8 @@ pub(super) struct Status {
     /// Counts the restarts of the catch-up.
     pub(super) catch_ups: u64,
     pub(super) has_caught_up: bool,
+    /// Whether a complete peer has answered in this catch-up.
+    pub(super) has_source: bool,
     /// See [`Store::is_synchronized`].
     pub(super) is_synchronized: bool,
     /// Whether a bounded wait for that should go on.
@@ -35,6 +37,10 @@ pub(super) struct Status {
 impl Status {
     pub(super) fn is_released(&self) -> bool {
         self.saved_copy == SavedCopy::Released
+    }
+
+    pub(super) fn is_catching_up_with_cluster(&self) -> bool {
+        self.found == Found::RunningCluster && !self.has_caught_up
     }
 
     /// Whether the saved copy is withheld, and may be the only one.

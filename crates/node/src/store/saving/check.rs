@@ -27,6 +27,8 @@ pub(super) const CHECKS_LATE_AFTER: Duration = Duration::from_secs(30);
 pub(super) enum Verdict {
     /// The entries with these ids may have been deleted. All others can be released.
     Outdated(Vec<u64>),
+    /// The same during the catch-up. The others stay withheld, because their deletions may be on the way.
+    OutdatedSoFar(Vec<u64>),
     /// A peer is still reading its own copy, which may be newer, or one with the data is silent.
     TooEarly,
     NoAnswer,
@@ -42,6 +44,7 @@ struct Horizon {
 
 /// `lasted`: how long the earlier checks of this copy have taken.
 pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
+    let is_early = store.status().is_catching_up_with_cluster();
     let saved_ms = store.lock().saved_ms();
     let is_witness = |peer: &Member| store.lock().is_witness(process(peer));
     let mut peers = store.nearest_peers();
@@ -84,6 +87,11 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
     // A peer whose data is younger than the copy says nothing about it.
     let rank = |it: &Horizon| (it.since_ms < saved_ms, it.before_ms, it.has_data);
     let latest = horizons.into_iter().max_by_key(rank);
+    if is_early {
+        let Some(latest) = latest.filter(|_| has_data) else { return Verdict::TooEarly };
+        let ids = outdated(&store, &latest, saved_ms).await;
+        return ids.map_or(Verdict::TooEarly, Verdict::OutdatedSoFar);
+    }
     let Some(latest) = latest else { return Verdict::NoAnswer };
     let is_patient = lasted < CHECKS_LATE_AFTER;
     if !has_cluster && is_patient && (may_learn_more || !awaited.is_empty()) {

@@ -51,6 +51,8 @@ pub(super) struct Schedule<'a> {
     /// When the first of the checks began that have followed each other.
     checking_since: Option<Instant>,
     is_unanswered: bool,
+    /// The number of the last catch-up during which a check has ended.
+    checked_catch_up: Option<u64>,
 }
 
 impl<'a> Schedule<'a> {
@@ -66,6 +68,7 @@ impl<'a> Schedule<'a> {
             checks: JoinSet::new(),
             checking_since: None,
             is_unanswered: false,
+            checked_catch_up: None,
         }
     }
 
@@ -103,6 +106,12 @@ impl<'a> Schedule<'a> {
                 biased;
                 Some(verdict) = self.checks.join_next() => match verdict {
                     Ok(Verdict::Outdated(ids)) => return Due::Restore(Action::Release(ids)),
+                    Ok(Verdict::OutdatedSoFar(ids)) => {
+                        (self.checked_catch_up, self.checking_since) = (Some(status.catch_ups), None);
+                        if !ids.is_empty() {
+                            return Due::Restore(Action::Drop(ids));
+                        }
+                    }
                     verdict => self.is_unanswered = !matches!(verdict, Ok(Verdict::TooEarly)),
                 },
                 () = self.saving.wake.notified() => {}
@@ -114,7 +123,8 @@ impl<'a> Schedule<'a> {
     }
 
     fn start_check(&mut self, status: &Status) {
-        if !status.is_running || !restore::can_check(status) {
+        let is_checked = self.checked_catch_up == Some(status.catch_ups);
+        if !status.is_running || !restore::can_check(status, is_checked) {
             self.checks = JoinSet::new();
             (self.checking_since, self.is_unanswered) = (None, false);
         } else if self.checks.is_empty() {

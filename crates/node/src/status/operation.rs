@@ -209,9 +209,7 @@ async fn write(
     key: &str,
     value: Option<Bytes>,
 ) -> Result<Outcome, Error> {
-    if !map.try_update::<Error>(key, None, |_| Ok(value))? {
-        return Ok(Outcome::Invalid(format!("{key} has a later write; read it again")));
-    }
+    map.put_or_delete(key, value)?;
     Ok(written(node, map.store(), map.entry_delivered(key, DELIVERY_DEADLINE).await.err()))
 }
 

@@ -147,7 +147,11 @@ pub(crate) fn act(world: &World, process: &Process, random: &mut Random) {
         // Few values, so that some writes change nothing, and some undo a change.
         for key in world.jobs.keys() {
             let value = random.pick(&[None, Some("1"), Some("2"), Some("2")]);
-            _ = work_list(&process.node).update(key, |_| value.map(Bytes::from));
+            let map = work_list(&process.node);
+            _ = match value {
+                Some(value) => map.put(key, value),
+                None => map.delete(key),
+            };
         }
     } else {
         world.jobs.runs().more_keys = random.below(8);

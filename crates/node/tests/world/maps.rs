@@ -48,7 +48,10 @@ pub(crate) fn put(
     bytes: Option<usize>,
 ) -> Option<usize> {
     let number = world.ledger.borrow().writes.len();
-    map(&process.node).update(key.to_owned(), |_| bytes.map(|it| value([number, 0], it))).ok()?;
+    match bytes {
+        Some(bytes) => map(&process.node).put(key, value([number, 0], bytes)).ok()?,
+        None => map(&process.node).delete(key).ok()?,
+    }
     world.note(format!(
         "{process} {} {key}: write {number}",
         if bytes.is_some() { "puts" } else { "deletes" }

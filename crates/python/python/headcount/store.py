@@ -90,15 +90,19 @@ class SharedMap(MutableMapping[str, bytes]):
 
         Raises `NotSynchronizedError` if the key may only seem absent, because the entries of the peers have not
         arrived. A blocking node first waits up to ten seconds for them. With asyncio, await `Store.complete` first.
+        While the node has a doubt, `default` loses to any write that the node has missed, unless the map has a lifetime.
         """
         if key not in self:
             self._wait_for_peers()
-            if key not in self and not self._native.is_synchronized():
-                raise NotSynchronizedError(
-                    f"this node does not have the cluster's data, so it cannot tell whether {key!r} exists; "
-                    "wait for store.complete() first, or forget() the peers that will not return; see node.problems"
-                )
-        return super().setdefault(key, default)
+        if (value := self._native.get(key)) is not None:
+            return value
+        if not self._native.is_synchronized():
+            raise NotSynchronizedError(
+                f"this node does not have the cluster's data, so it cannot tell whether {key!r} exists; "
+                "wait for store.complete() first, or forget() the peers that will not return; see node.problems"
+            )
+        value = self._native.create(key, to_bytes(default))
+        return default if value is None else value
 
     def _wait_for_peers(self) -> None:
         """An event loop must not be blocked."""

@@ -114,5 +114,6 @@ kinds! {
         DoubtfulFile => "doubtful_file",
         MapsSetAside => "maps_set_aside",
         NamesakeMaps => "namesake_maps",
+        UnsavedMaps => "unsaved_maps",
     }
 }

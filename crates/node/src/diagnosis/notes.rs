@@ -55,6 +55,13 @@ pub(crate) fn namesake_maps() -> Problem {
     )
 }
 
+pub(crate) fn unsaved_maps() -> Problem {
+    ProblemKind::UnsavedMaps.public(
+        "a shared map has no lifetime, and this agent does not save it, so a stop of all members may lose it",
+        "start the agent with --state, or with --save-maps off if other members save the maps or you need no copy",
+    )
+}
+
 pub(crate) fn stale_ticket() -> Problem {
     ProblemKind::StaleTicket.public(
         "the ticket with which this node started has no key of its key file, so a host that is set up from that \

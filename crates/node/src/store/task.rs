@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::diagnosis::{Problem, ProblemKind};
 use crate::published::Shared;
 use crate::published::events::Events;
-use crate::store::namesakes::Namesakes;
+use crate::store::map_notes::MapNotes;
 use crate::store::{Store, behind};
 
 /// The timer when nothing is due. A timer cannot wait for ever.
@@ -41,6 +41,7 @@ pub(crate) struct StoreTask {
     pub(crate) events: Events,
     /// Requests without a reply, by peer.
     pub(crate) requests: JoinSet<(MemberId, Option<Message>)>,
+    pub(crate) notes_unsaved_maps: bool,
 }
 
 impl StoreTask {
@@ -48,7 +49,7 @@ impl StoreTask {
     pub(crate) async fn run(mut self) {
         let maps = self.shared.problems.reporter();
         let lagging = self.shared.problems.reporter();
-        let mut namesakes = Namesakes::new(self.shared.problems.reporter());
+        let mut notes = MapNotes::new(&self.shared.problems, self.notes_unsaved_maps);
         let mut pause = CHECK_INTERVAL;
         let mut ready_since = None;
         let mut catching_up_since = None;
@@ -108,7 +109,7 @@ impl StoreTask {
             });
             self.send();
             maps.set(self.full_maps());
-            let has_unchecked_maps = namesakes.check(&self.store);
+            let has_unchecked_maps = notes.check(&self.store);
 
             let lag = self.store.lock().lag(now);
             let has_caught_up = self.store.lock().has_caught_up();

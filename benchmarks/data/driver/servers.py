@@ -110,7 +110,7 @@ class Agent(Server):
         return [self.program, *arguments, f"--agent={HOST}:{self.port}"]
 
     def fill(self, numbers: Iterable[int], value: str = VALUE) -> None:
-        requests = (request("PUT", f"/v1/maps/m/{key(number)}", value) for number in numbers)
+        requests = (request("PUT", f"/v1/maps/m/{key(number)}?wait=false", value) for number in numbers)
         with socket.create_connection((HOST, self.port), timeout=TIMEOUT_S) as client:
             while batch := list(islice(requests, 200)):
                 client.sendall(b"".join(batch))

@@ -73,3 +73,17 @@ def test_a_blocking_default_waits_for_the_entry_of_the_cluster(observer):
         finally:
             joining.join()
             node.close(leave=False)
+
+
+async def test_a_default_behind_a_cut_loses_to_the_value_that_it_has_missed() -> None:
+    async with Cluster(3) as cluster:
+        await cluster["n0"].store.complete()
+        cut_off, other = (cluster[name].store.map("flags") for name in ("n0", "n1"))
+        cluster.cut(["n0"])
+        other["missed"] = other["plain"] = b"chosen"
+        await cluster.until(lambda: cluster["n0"].doubt == "alone")
+        assert cut_off.setdefault("missed", b"default") == b"default"
+        cut_off["plain"] = b"later"
+        cluster.heal()
+        await cluster.until(lambda: cut_off.copy() == other.copy())
+        assert other.copy() == {"missed": b"chosen", "plain": b"later"}

@@ -26,7 +26,8 @@ fn entries(agent: &Agent) -> u64 {
 
 fn put(agent: &Agent, keys: std::ops::Range<u64>, bytes: usize) {
     for key in keys {
-        assert_eq!(agent.send("PUT", &format!("/v1/maps/m/{key}"), &"x".repeat(bytes)).0, 204);
+        let path = format!("/v1/maps/m/{key}?wait=false");
+        assert_eq!(agent.send("PUT", &path, &"x".repeat(bytes)).0, 204);
     }
 }
 

@@ -258,19 +258,52 @@ fn a_write_that_waits_is_safe_or_says_that_it_is_not() {
     };
     let a = Agent::start_with("a", &[], &["--detection-time", "30s"]);
     assert_eq!(a.send("PUT", "/v1/maps/m/k?wait=true", "v").0, 202);
+    assert_eq!(a.send("PUT", "/v1/maps/m/k", "v").0, 204);
     assert_eq!(set(&a), "", "a sole agent without a state file");
 
     let b = Agent::start("b", &["--seed", &a.gossip]);
     eventually("two members", || a.members().len() == 2 && b.members().len() == 2);
     let large = "x".repeat(60_000);
-    assert_eq!(a.send("PUT", "/v1/maps/m/large?wait=true", &large).0, 204);
+    assert_eq!(a.send("PUT", "/v1/maps/m/large", &large).0, 204);
     assert_eq!(b.send("GET", "/v1/maps/m/large", ""), (200, large));
     assert_eq!(a.send("DELETE", "/v1/maps/m/large?wait=true", "").0, 204);
     assert_eq!(b.send("GET", "/v1/maps/m/large", "").0, 404);
 
     b.signal("STOP");
     assert!(set(&a).contains("warning: the change is made, but may be lost"));
-    assert_eq!(a.send("PUT", "/v1/maps/m/k", "v").0, 204);
+    for method in ["PUT", "DELETE"] {
+        assert_eq!(a.send(method, "/v1/maps/m/k", "").0, 202);
+        assert_eq!(a.send(method, "/v1/maps/m/k?wait=false", "").0, 204);
+    }
+}
+
+#[test]
+fn a_lasting_map_is_noted_only_on_a_reachable_agent_without_a_choice_about_saving() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let state = folder.path().join("state").display().to_string();
+    // The agents are alone, so they send nothing to this address.
+    let reachable = "--advertise=192.0.2.1:7946";
+    let options: [&[&str]; 4] =
+        [&[reachable], &[], &[reachable, "--state", &state], &[reachable, "--save-maps=off"]];
+    let agents = options.map(|options| Agent::start("a", &[options, &["--plain"]].concat()));
+    let notes = |agent: &Agent| agent.get("/v1/health")["notes"].to_string();
+    let has_note = |agent: &Agent| notes(agent).contains("does not save");
+
+    for path in ["m/k?lifetime=1h", "m/k?lifetime=2h"] {
+        assert_eq!(agents[0].send("PUT", &format!("/v1/maps/{path}"), "v").0, 204);
+    }
+    eventually("the maps are checked", || notes(&agents[0]).contains("different lifetimes"));
+    assert!(!has_note(&agents[0]));
+    for agent in &agents {
+        for path in ["n/k", "n/k?lifetime=1h"] {
+            assert_eq!(agent.send("PUT", &format!("/v1/maps/{path}"), "v").0, 204);
+        }
+    }
+    eventually("the map is noted", || has_note(&agents[0]));
+    for agent in &agents[1..] {
+        eventually("the maps are checked", || notes(agent).contains("different lifetimes"));
+        assert!(!has_note(agent), "{}", notes(agent));
+    }
 }
 
 #[test]

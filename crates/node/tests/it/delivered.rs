@@ -110,7 +110,7 @@ async fn a_sole_node_saves_for_each_waiter_without_a_pause_and_fails_if_it_canno
     cluster.add("a", |it| it.state_file(folder.path().join("a"))).await;
     for value in ["first", "second", "third"] {
         assert_eq!(write(&map(&cluster, "a"), value).await, (Ok(()), 0));
-        assert!(std::fs::read(&file).unwrap().ends_with(value.as_bytes()));
+        assert!(String::from_utf8_lossy(&std::fs::read(&file).unwrap()).contains(value));
         assert!(std::fs::read_to_string(folder.path().join("a")).unwrap().contains("saves_maps"));
     }
     std::fs::remove_file(&file).unwrap();

@@ -172,7 +172,8 @@ pub(crate) async fn confirm(
     if change.await && process.runs() {
         world.observe(process);
         let is_removal = world.ledger.borrow().writes[number].is_removal;
-        let needs_copy = had_peer && process.has_peer() && !is_removal;
+        let is_removed = is_removal || world.ledger.borrow().is_overtaken(number);
+        let needs_copy = had_peer && process.has_peer() && !is_removed;
         let has_copy = !needs_copy || world.has_copy(process, number, began);
         ensure!(world, ConfirmedWithoutCopy, has_copy, "write {number} of {process}");
         process.holdings.borrow_mut().hold(&key, number, AT_ONCE);

@@ -102,8 +102,8 @@ pub(crate) async fn confirm(world: &World, process: &Process, key: &str, number:
     {
         let is_in_file = world.setup.files[process.host] && !(had_peer && process.has_peer());
         ensure!(world, ConfirmedWithoutCopy, is_in_file, "write {number} of {process}");
-        process.holdings.borrow_mut().hold(&format!("{ENTRY}{key}"), number, Some(Duration::ZERO));
     }
+    process.holdings.borrow_mut().hold(&format!("{ENTRY}{key}"), number, Some(Duration::ZERO));
 }
 
 /// Deletes a few entries, and then so many of another map that the nodes may forget the first deletions.
@@ -139,8 +139,10 @@ pub(crate) fn observe(world: &World, process: &Process) {
             EntryChange::Set { key, value } => {
                 let (name, number) = (format!("{ENTRY}{key}"), numbers(&value)[0]);
                 let before = holdings.shown.insert(name.clone(), number);
-                // The correction of a timestamp repeats the value.
-                let is_new = before < Some(number + usize::from(world.has_wrong_clock.get()));
+                // A value comes again if its timestamp is corrected, or its deletion forgotten.
+                let may_repeat =
+                    world.has_wrong_clock.get() || world.ledger.borrow().last_purge.is_some();
+                let is_new = before < Some(number + usize::from(may_repeat));
                 ensure!(world, Stream, is_new, "{process} sees an old {key} again");
                 holdings.hold(&name, number, Some(COPY_SAVED_AFTER));
                 if let Some(deleted) = key.strip_prefix(MARKER).map(|it| format!("{ENTRY}{it}")) {

@@ -4,14 +4,8 @@
 pub(crate) const COUNTED_HISTORIES: usize = 1_000;
 
 /// The faults of `docs/known-faults.md` that histories find. The long run fails if one is missing.
-pub(crate) const EXPECTED: &[Wrong] = &[
-    Wrong::ParametersDiffer,
-    Wrong::EntryDropped,
-    Wrong::EntryRevived,
-    Wrong::KeyAtJoiningMember,
-    Wrong::ValueDropped,
-    Wrong::StaleValue,
-];
+pub(crate) const EXPECTED: &[Wrong] =
+    &[Wrong::ParametersDiffer, Wrong::KeyAtJoiningMember, Wrong::ValueDropped, Wrong::StaleValue];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wrong {
@@ -103,7 +97,7 @@ impl Wrong {
             Wrong::ParametersDiffer | Wrong::ValueDropped => 90,
             Wrong::ForgottenDeletion => 40,
             Wrong::NoCommonSeed | Wrong::SurvivorWithoutWills => 14,
-            Wrong::EntryRevived | Wrong::EntrySetAside | Wrong::FoundsBesidePeerThatLeft => 6,
+            Wrong::EntrySetAside | Wrong::FoundsBesidePeerThatLeft => 6,
             _ => 3,
         }
     }

@@ -113,3 +113,62 @@ fn the_first_full_pull_is_divided_among_the_peers_unless_a_large_copy_is_withhel
         assert_eq!(outputs.filter(|it| matches!(it, Output::Ask(..))).count(), asked, "{values}");
     }
 }
+
+/// Has forgotten the deletions before 100 ms, and started at 10 ms.
+const OLD: Span = Span { since_ms: 10, forgotten_before_ms: 100 };
+
+#[test]
+fn a_span_rises_only_when_a_tombstone_is_dropped_and_never_passes_the_clock() {
+    let mut owner = store("owner", 1, Limits { shared_bytes: 4_000, ..Limits::default() });
+    owner.set_unix_time(Time::ZERO, 1_000);
+    let delete = |owner: &mut Store, key: u64| {
+        owner.put(Time::from_millis(key), &map(), format!("{key:07}"), None, None).unwrap();
+    };
+    // Each tombstone takes 40 of the 1,000 bytes.
+    (0..25).for_each(|key| delete(&mut owner, key));
+    assert_eq!(owner.span(), Span { since_ms: 1_000, forgotten_before_ms: 0 });
+    (25..28).for_each(|key| delete(&mut owner, key));
+    assert_eq!(owner.span(), Span { since_ms: 1_000, forgotten_before_ms: 1_003 });
+    owner.set_unix_time(Time::from_millis(30), 500);
+    assert_eq!(owner.span(), Span { since_ms: 500, forgotten_before_ms: 500 });
+}
+
+#[test]
+fn each_proof_passes_the_span_on_unless_the_peer_withholds_its_copy() {
+    for case in 0..8 {
+        let [is_complete, is_busy, withholds] = [1, 2, 4].map(|bit| case & bit != 0);
+        let (mut owner, mut reader) = pair(Limits::default());
+        set_member(&mut owner, "reader", 1, true);
+        owner.set_unix_time(Time::ZERO, 1_000);
+        reader.set_unix_time(Time::ZERO, 1_000);
+        owner.inherit(OLD);
+        if is_complete {
+            owner.set_complete();
+        }
+        if withholds {
+            owner.set_saved_copy(SavedCopy::Withheld { is_shown: true });
+        }
+        for now in (0..20_000).step_by(50).map(Time::from_millis) {
+            assert!(reader.has_caught_up() || reader.span() != OLD, "case {case}");
+            if is_busy {
+                owner.put(now, &map(), "k", Some("v".into()), None).unwrap();
+            }
+            exchange(now, &mut reader, &mut owner);
+            exchange(now, &mut owner, &mut reader);
+        }
+        assert_eq!(
+            (reader.has_caught_up(), reader.span() == OLD),
+            (true, !withholds),
+            "case {case}"
+        );
+    }
+}
+
+#[test]
+fn the_proof_of_a_peer_without_a_span_counts_as_old_data_with_nothing_forgotten() {
+    let (_, mut reader) = pair(Limits::default());
+    reader.set_unix_time(Time::ZERO, 1_000);
+    let answer = Message { is_complete: true, ..Message::default() };
+    reader.hear(Time::ZERO, MemberId::of("owner"), &answer);
+    assert_eq!((reader.has_caught_up(), reader.span()), (true, Span::UNRECORDED));
+}

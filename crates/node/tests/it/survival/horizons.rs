@@ -7,7 +7,7 @@ use headcount::store::EntryChange;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::saved_maps::{Hosts, text};
-use super::{DAY, SECOND, SETTLE, crash};
+use super::{AGENT_LEAVE, DAY, SECOND, SETTLE, crash};
 
 /// A limit of the maps under which a node remembers about 250 deletions.
 pub(super) const SHARED_BYTES: usize = 40_000;
@@ -198,4 +198,123 @@ async fn an_outdated_file_that_cannot_be_replaced_takes_writes_and_is_checked_ag
     hosts.start(&["a", "b", "c"]).await;
     hosts.assert_all_have("q=1 r=1").await;
     assert!(hosts.path("c.maps.unused-1").exists());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_keeps_its_maps_when_an_empty_host_has_made_deletions() {
+    // The first number fills over half of the room for tombstones, and the second one more than all.
+    for deletions in [200, 400] {
+        let mut hosts = small_hosts(&["a", "b"]).await;
+        hosts.write("a", "p=1").await;
+        hosts.stop(&["a", "b"]).await;
+        sleep(SECOND).await;
+        hosts.start(&["c", "d"]).await;
+        sleep(SETTLE).await;
+        let jobs = hosts.cluster.node("c").store().map("jobs", None);
+        (0..deletions).for_each(|key| jobs.delete(format!("{key:04}")).unwrap());
+        hosts.start(&["b"]).await;
+        hosts.assert_all_have("p=1").await;
+        assert!(!hosts.path("b.maps.unused-1").exists(), "{deletions}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_behind_a_cut_stays_although_the_cluster_has_forgotten_deletions_since() {
+    let mut hosts = small_hosts(&["a", "b", "c"]).await;
+    hosts.write("a", "p=1").await;
+    hosts.cluster.cut(["c"], ["a", "b"]);
+    sleep(SETTLE).await;
+    hosts.write("c", "q=1").await;
+    hosts.stop(&["c"]).await;
+    hosts.write("a", "p").await;
+    forget_deletions(hosts.cluster.node("a"));
+    hosts.cluster.heal();
+    hosts.start(&["c"]).await;
+    hosts.assert_all_have("q=1").await;
+}
+
+/// As [`with_outdated_file`], but no tombstone shows that deletions are forgotten.
+async fn with_outdated_file_and_few_tombstones() -> Hosts {
+    let hosts = with_outdated_file().await;
+    let jobs = hosts.cluster.node("a").store().map("jobs", None);
+    (0..400).for_each(|key| jobs.put(format!("{key:04}"), "").expect("it fits"));
+    sleep(SETTLE).await;
+    hosts
+}
+
+#[tokio::test(start_paused = true)]
+async fn forgotten_deletions_are_recorded_across_restarts_and_replacements() {
+    // Each step stops some hosts, and starts others.
+    let plans: [&[(&[&str], &[&str])]; 3] = [
+        &[(&["a"], &["a"]), (&["b"], &["b"])],
+        &[(&["a", "b"], &["a", "b"])],
+        &[(&["a"], &["d"]), (&["b"], &["e"])],
+    ];
+    for plan in plans {
+        let mut hosts = with_outdated_file_and_few_tombstones().await;
+        for (stopped, started) in plan {
+            hosts.stop(stopped).await;
+            hosts.start(started).await;
+            sleep(SETTLE).await;
+        }
+        hosts.start(&["c"]).await;
+        hosts.assert_all_have("q=1").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hand_over_passes_on_what_the_leaver_has_forgotten() {
+    let mut hosts = with_outdated_file_and_few_tombstones().await;
+    hosts.stop(&["b"]).await;
+    hosts.start(&["d"]).await;
+    hosts.cluster.delay(SECOND / 20, ["a"], ["d"]);
+    let [a, d] = ["a", "d"].map(|name| hosts.cluster.node(name).clone());
+    hosts.cluster.until(|| a.member("d").is_some()).await;
+    assert!(!d.is_ready_with_data());
+    assert!(a.leave(AGENT_LEAVE).await.writes_delivered);
+    hosts.stop(&["a"]).await;
+    sleep(SETTLE).await;
+    hosts.start(&["c"]).await;
+    hosts.assert_all_have("q=1").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_has_the_time_of_the_leave_so_its_last_entries_are_checked() {
+    let mut hosts = small_hosts(&["a", "b", "c"]).await;
+    // The second write falls into the pause after a save, and a hand-over needs no file.
+    for key in ["q", "p"] {
+        hosts.map("a").put(key, "1").unwrap();
+        sleep(SECOND / 4).await;
+    }
+    hosts.cluster.node("c").leave(AGENT_LEAVE).await;
+    hosts.stop(&["c"]).await;
+    sleep(SECOND).await;
+    hosts.write("a", "p").await;
+    forget_deletions(hosts.cluster.node("a"));
+    hosts.start(&["c"]).await;
+    hosts.assert_all_have("q=1").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_entry_stays_deleted_if_the_only_peer_dies_during_the_catch_up() {
+    let mut hosts = Hosts::new(&[]).await;
+    hosts.shared_bytes = 8_000_000;
+    hosts.start(&["a", "c"]).await;
+    sleep(SETTLE).await;
+    hosts.write("a", "p=1 q=1").await;
+    hosts.stop(&["c"]).await;
+    hosts.write("a", "p").await;
+    let large = hosts.cluster.node("a").store().map("l".repeat(255), None);
+    (0..4_000).for_each(|key| large.delete(format!("{key:0255}")).unwrap());
+    (0..120).for_each(|key| large.put(format!("{key}"), vec![0; 60_000]).unwrap());
+
+    hosts.cluster.delay(SECOND / 10, ["a"], ["c"]);
+    hosts.start(&["c"]).await;
+    sleep(SECOND * 7).await;
+    assert!(!hosts.cluster.node("c").is_ready_with_data());
+    assert_eq!(text(hosts.cluster.node("c")), "");
+    hosts.stop(&["a"]).await;
+    hosts.start(&["d"]).await;
+    sleep(SETTLE).await;
+    hosts.assert_all_have("q=1").await;
 }

@@ -267,11 +267,19 @@ async fn a_hand_over_passes_on_what_the_leaver_has_forgotten() {
     let mut hosts = with_outdated_file_and_few_tombstones().await;
     hosts.stop(&["b"]).await;
     hosts.start(&["d"]).await;
-    hosts.cluster.delay(SECOND / 20, ["a"], ["d"]);
     let [a, d] = ["a", "d"].map(|name| hosts.cluster.node(name).clone());
+    // With constant writes, the catch-up takes longer than the leave.
+    let store = a.store().clone();
+    tokio::spawn(async move {
+        for value in 0..500 {
+            let _ = store.set("busy", value.to_string());
+            sleep(SECOND / 1_000).await;
+        }
+    });
     hosts.cluster.until(|| a.member("d").is_some()).await;
     assert!(!d.is_ready_with_data());
-    assert!(a.leave(AGENT_LEAVE).await.writes_delivered);
+    a.leave(AGENT_LEAVE).await;
+    assert_eq!(text(&d), "q=1");
     hosts.stop(&["a"]).await;
     sleep(SETTLE).await;
     hosts.start(&["c"]).await;
@@ -280,17 +288,19 @@ async fn a_hand_over_passes_on_what_the_leaver_has_forgotten() {
 
 #[tokio::test(start_paused = true)]
 async fn a_file_has_the_time_of_the_leave_so_its_last_entries_are_checked() {
-    let mut hosts = small_hosts(&["a", "b", "c"]).await;
-    // The second write falls into the pause after a save, and a hand-over needs no file.
-    for key in ["q", "p"] {
-        hosts.map("a").put(key, "1").unwrap();
-        sleep(SECOND / 4).await;
-    }
+    let mut hosts = small_hosts(&[]).await;
+    // The entries are then later than the save that follows them.
+    hosts.cluster.set_clock("a", 5_000);
+    hosts.start(&["a", "b", "c"]).await;
+    sleep(SETTLE).await;
+    hosts.write("a", "p=1 q=1").await;
+    sleep(SETTLE).await;
     hosts.cluster.node("c").leave(AGENT_LEAVE).await;
     hosts.stop(&["c"]).await;
     sleep(SECOND).await;
     hosts.write("a", "p").await;
     forget_deletions(hosts.cluster.node("a"));
+    sleep(SETTLE).await;
     hosts.start(&["c"]).await;
     hosts.assert_all_have("q=1").await;
 }

@@ -1,11 +1,12 @@
 //! Reads a part of a shared map in steps, between which the store may change.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use bytes::Bytes;
 
 use crate::content::Key;
-use crate::shared::MapName;
+use crate::shared::{MapName, SharedEntry};
 use crate::store::Store;
 
 /// One step of a copy reads this many entries.
@@ -39,42 +40,64 @@ impl ChangedKeys {
 
 /// A copy of the entries of a map that have a prefix, as they are at the last step.
 #[derive(Debug)]
-pub struct MapCopy {
+pub struct MapCopy<T = Bytes> {
     changes: ChangedKeys,
-    copied: Vec<(Key, Bytes)>,
+    /// What the copy keeps of an entry.
+    part: fn(&SharedEntry) -> T,
+    copied: Vec<(Key, T)>,
     /// The changes to the part that was copied already.
-    corrections: BTreeMap<Key, Option<Bytes>>,
+    corrections: BTreeMap<Key, Option<T>>,
 }
 
 impl MapCopy {
-    /// Begins an empty copy.
+    /// Begins an empty copy of the values.
     pub fn new(store: &Store, map: MapName, prefix: &str) -> MapCopy {
-        let changes = ChangedKeys::new(store, map, prefix);
-        MapCopy { changes, copied: Vec::new(), corrections: BTreeMap::new() }
+        let value = |entry: &SharedEntry| entry.value.clone().unwrap_or_default();
+        MapCopy::begin(ChangedKeys::new(store, map, prefix), value)
+    }
+}
+
+impl MapCopy<SharedEntry> {
+    /// Begins an empty copy of all entries of a map, with their timestamps.
+    pub fn whole_entries(store: &Store, map: MapName) -> MapCopy<SharedEntry> {
+        MapCopy::begin(ChangedKeys::new(store, map, ""), SharedEntry::clone)
+    }
+}
+
+impl<T> MapCopy<T> {
+    fn begin(changes: ChangedKeys, part: fn(&SharedEntry) -> T) -> MapCopy<T> {
+        MapCopy { changes, part, copied: Vec::new(), corrections: BTreeMap::new() }
     }
 
     /// Copies some more entries. Returns whether the copy is complete.
     pub fn step(&mut self, store: &Store) -> bool {
         let changed = self.changes.read(store);
         let ChangedKeys { map, prefix, .. } = &self.changes;
+        let part = self.part;
+        let entries = |from| {
+            let entries = store.shared().of_map(map, from);
+            let entries = entries.take_while(|entry| entry.key.starts_with(prefix));
+            entries.map(move |entry| (entry.key.clone(), part(entry)))
+        };
+        let start = Bound::Included(prefix.as_str());
         let Some(changed) = changed else {
-            self.copied = store.map_prefix(map, prefix, None).collect();
+            self.copied = entries(start).collect();
             self.corrections.clear();
             return true;
         };
 
         let last = self.copied.last().map(|(key, _)| key.clone());
         for key in changed.into_iter().filter(|key| Some(key) <= last.as_ref()) {
-            let value = store.entry(map, &key).cloned();
-            self.corrections.insert(key, value);
+            let entry = store.entry(map, &key).and_then(|_| store.shared().find(map, &key));
+            self.corrections.insert(key, entry.map(part));
         }
-        let mut rest = store.map_prefix(map, prefix, last.as_deref());
+        let mut rest = entries(last.as_deref().map_or(start, Bound::Excluded));
         self.copied.extend(rest.by_ref().take(STEP_ENTRIES));
         rest.next().is_none()
     }
 
     /// The entries, in the order of their keys.
-    pub fn into_entries(self) -> impl Iterator<Item = (Key, Bytes)> {
+    pub fn into_entries(self) -> impl Iterator<Item = (Key, T)> {
         let mut copied = self.copied.into_iter().peekable();
         let mut corrections = self.corrections.into_iter().peekable();
         let merged = std::iter::from_fn(move || {

@@ -7,6 +7,7 @@ mod lifetimes;
 mod messages;
 mod model;
 mod pair;
+mod put_all;
 mod room;
 mod saved;
 mod sources;

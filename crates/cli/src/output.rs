@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -43,13 +44,19 @@ pub fn raw(text: &str) -> Result<(), Failure> {
     }
 }
 
-/// As [`line()`], for a key or a ticket. If the shell has just created a file for it that every user
-/// may open, other users lose their access.
+/// As [`line()`], for a key or a ticket. See [`make_private`].
 ///
 /// # Errors
 /// As for [`line()`].
 pub(crate) fn secret_line(text: &str) -> Result<(), Failure> {
-    if let Ok(file) = fstat(io::stdout())
+    make_private(io::stdout());
+    line(text)
+}
+
+/// If the shell has just created a file for this output that every user may open, other users lose
+/// their access.
+pub(crate) fn make_private(out: impl AsFd) {
+    if let Ok(file) = fstat(&out)
         && FileType::from_raw_mode(file.st_mode).is_file()
         && file.st_size == 0
         && let mode = Mode::from_raw_mode(file.st_mode)
@@ -59,9 +66,15 @@ pub(crate) fn secret_line(text: &str) -> Result<(), Failure> {
         let has_chosen_group = file.st_gid != rustix::process::getegid().as_raw();
         let others = if has_chosen_group { Mode::RWXO } else { Mode::RWXG | Mode::RWXO };
         // Some file systems have no modes.
-        let _ = fchmod(io::stdout(), mode - others);
+        let _ = fchmod(&out, mode - others);
     }
-    line(text)
+}
+
+/// Whether a path is like `/dev/stdout`, which may lead to a pipe, and so cannot be resolved. No user
+/// can plant a link in these folders.
+pub(crate) fn is_device(path: &Path) -> bool {
+    let folders = ["/dev", "/dev/fd", "/proc/self/fd"].map(|folder| Some(Path::new(folder)));
+    folders.contains(&path.parent())
 }
 
 /// Writes a file that the user has named. Root does not follow a link that another user has planted.
@@ -69,9 +82,7 @@ pub(crate) fn secret_line(text: &str) -> Result<(), Failure> {
 /// # Errors
 /// The file cannot be written, or [`replace::resolve`] refuses its link.
 pub(crate) fn file(path: &Path, text: &str) -> io::Result<()> {
-    // `/dev/stdout` may lead to a pipe, which has no path. No user can plant a link in these folders.
-    let folders = ["/dev", "/dev/fd", "/proc/self/fd"].map(|folder| Some(Path::new(folder)));
-    if folders.contains(&path.parent()) {
+    if is_device(path) {
         return fs::write(path, text);
     }
     let target = replace::resolve(path)?;

@@ -19,6 +19,8 @@ fn seeds() -> Vec<Vec<u8>> {
     let commands = [
         r#""maps""#.to_owned(),
         r#""catching_up""#.to_owned(),
+        r#""export""#.to_owned(),
+        r#""restore""#.to_owned(),
         format!(r#"{{"list":{{{map},"prefix":"k"}}}}"#),
         format!(r#"{{"get":{{{map},"member":"a","key":"key"}}}}"#),
         format!(r#"{{"write":{{{map},"key":"key"}}}}"#),
@@ -36,6 +38,7 @@ fn parse(input: &str) -> Option<(Command, Vec<Entry>)> {
     let entry = |(key, value): (&str, &str)| Entry {
         key: key.to_owned(),
         value: value.into(),
+        map: "jobs".to_owned(),
         ..Entry::default()
     };
     Some((command, lines.filter_map(|line| line.split_once('=')).map(entry).collect()))

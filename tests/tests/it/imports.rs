@@ -48,7 +48,7 @@ crates/node/src
 
 crates/node/src/store
     first_sync map saving task
-    behind compare delivery flush members namesakes refresh session topic
+    backup behind compare delivery flush map_notes members refresh session topic
     transfer
     downloads initial link status
 

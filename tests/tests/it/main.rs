@@ -6,6 +6,8 @@
 #[cfg(feature = "system-tests")]
 mod addresses;
 mod agents;
+#[cfg(all(feature = "system-tests", target_os = "linux"))]
+mod backups;
 mod balancing;
 #[cfg(feature = "system-tests")]
 mod billing;

@@ -1,10 +1,9 @@
-//! The maps file of real agents: the traffic of a restart, a small disk, and backups.
+//! The maps file of real agents: the traffic of a restart, and a small disk.
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
 
-use headcount_tests::{Agent, clear_environment, eventually, headcount, in_namespace, program};
+use headcount_tests::{Agent, eventually, headcount, in_namespace};
 
 /// Starts an agent that keeps its files in `folder`, and waits until it has the data.
 fn start(name: &str, folder: &Path, seeds: &[&str]) -> Agent {
@@ -121,50 +120,4 @@ fn maps_that_are_overwritten_stay_saved_on_a_disk_of_over_three_times_their_size
         let a = start("a", Path::new("/run"), &[]);
         assert_eq!(a.request("GET", "/v1/maps/m/round", ""), (200, "35".to_owned()));
     });
-}
-
-/// Runs the manual's script in a folder.
-fn recipe(step: &str, agent: &Agent, folder: &Path) -> Output {
-    let manual = include_str!("../../../docs/state.md");
-    let script = manual.split("```bash\n").nth(1).unwrap().split("```").next().unwrap();
-    let mut command = Command::new("bash");
-    clear_environment(&mut command).args(["-c", script, "maps.sh", step]).current_dir(folder);
-    let path = format!("{}:/usr/bin:/bin", program().parent().unwrap().display());
-    command.env("PATH", path).env("HEADCOUNT_AGENT", &agent.http).output().unwrap()
-}
-
-#[test]
-fn the_manuals_script_restores_all_maps_and_fails_on_an_agent_without_the_data() {
-    let [files, backup, failed] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let old = start("old", files.path(), &[]);
-    put(&old, 0..20, 60_000);
-    assert_eq!(old.send("PUT", "/v1/maps/m/a%20b?lifetime=5d", "\u{1}\n").0, 204);
-    assert_eq!(old.send("PUT", "/v1/maps/-%20it's%2F%22$x%22/k", "").0, 204);
-    let saved = recipe("save", &old, backup.path());
-    assert!(saved.status.success(), "{saved:?}");
-
-    let new = start("new", files.path(), &[]);
-    let restored = recipe("restore", &new, backup.path());
-    assert!(restored.status.success(), "{restored:?}");
-    new.kill();
-    let new = start("new", files.path(), &[]);
-    for arguments in [
-        &["maps"][..],
-        &["list", "--map=m"],
-        &["list", "--map=m", "--lifetime=5d"],
-        &["list", "--map=- it's/\"$x\""],
-    ] {
-        let read = |agent: &Agent| {
-            headcount(&[&["state"], arguments, &["--json", "--agent", &agent.http]].concat()).json()
-        };
-        assert!(read(&old)[0].is_object() && read(&new) == read(&old), "{arguments:?}");
-    }
-
-    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let lost = Agent::join("lost", &[&silent.local_addr().unwrap().to_string()]);
-    let refused = recipe("save", &lost, failed.path());
-    assert_eq!(refused.status.code(), Some(3), "{refused:?}");
-    for step in ["restore", "restor"] {
-        assert!(!recipe(step, &new, failed.path()).status.success(), "{step}");
-    }
 }

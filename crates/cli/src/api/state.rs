@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use headcount::Name;
+use headcount::internal::{MapName, SharedEntry};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -27,6 +28,12 @@ impl KeyValue {
         let value_base64 = text.is_none().then(|| BASE64_STANDARD.encode(value));
         let member = member.map(Name::to_string);
         KeyValue { member, key: key.to_owned(), value: text, value_base64 }
+    }
+
+    /// A write of this key to a map, which is to be dated now.
+    pub(crate) fn into_entry(self, map: MapName) -> Result<SharedEntry, String> {
+        let value = Some(self.bytes()?.into());
+        Ok(SharedEntry { map, key: self.key.into(), written_ms: 0, value })
     }
 
     /// The value, in either form.
@@ -62,6 +69,9 @@ pub(crate) struct BatchOutcome {
     pub(crate) process: String,
     /// The remaining capacity of all shared maps.
     pub(crate) room_bytes: usize,
+    /// The time by which this agent dates and expires entries, in Unix milliseconds.
+    #[serde(default)]
+    pub(crate) unix_ms: u64,
 }
 
 /// A shared map.

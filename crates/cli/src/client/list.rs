@@ -35,11 +35,7 @@ impl Agent {
         let (sender, pieces) = mpsc::channel();
         let parsing = spawn_blocking(move || {
             let reader = BufReader::new(Download { pieces, current: Bytes::new() });
-            let mut input = serde_json::Deserializer::from_reader(reader);
-            let mut failure = None;
-            let items = Items { sink: &mut sink, failure: &mut failure, item: PhantomData };
-            let parsed = input.deserialize_seq(items).and_then(|()| input.end());
-            failure.map_or(Ok(parsed.map(|()| sink)), Err)
+            parse(reader, &mut sink).map(|parsed| parsed.map(|()| sink))
         });
         let download = async move {
             let mut body = Limited::new(response.into_body(), ANSWER_BYTES);
@@ -57,6 +53,18 @@ impl Agent {
         downloaded.map_err(|error| broke_off(&address, error, true))?;
         Ok(parsed.map_err(|error| unreadable(&address, &error))?)
     }
+}
+
+/// Passes each item of a JSON array to `sink`. The outer error is that of the sink.
+pub(crate) fn parse<T: DeserializeOwned>(
+    text: impl Read,
+    sink: &mut impl Sink<T>,
+) -> Result<serde_json::Result<()>, Failure> {
+    let mut input = serde_json::Deserializer::from_reader(text);
+    let mut failure = None;
+    let items = Items { sink, failure: &mut failure, item: PhantomData };
+    let parsed = input.deserialize_seq(items).and_then(|()| input.end());
+    failure.map_or(Ok(parsed), Err)
 }
 
 /// The body of an answer, as far as it has arrived.

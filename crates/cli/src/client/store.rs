@@ -3,9 +3,9 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use headcount::internal::FIRST_SYNC_TIMEOUT;
 use headcount::internal::inspector::Pages;
-use headcount::internal::operation::{Command, Entry, MapId, Outcome};
+use headcount::internal::operation::{Command, Entry, MapId, Outcome, decode_entry, encode_entry};
+use headcount::internal::{FIRST_SYNC_TIMEOUT, SharedEntry};
 use http_body_util::BodyExt;
 use hyper::Method;
 use hyper::body::Bytes;
@@ -16,6 +16,7 @@ use super::node::NodeClient;
 use super::source::Source;
 use super::{Agent, DEADLINE, escape, note_doubt, suggested_command};
 use crate::api::DELIVERY_DEADLINE;
+use crate::api::backup::{MapEntry, RestoreBatch};
 use crate::api::error::Code;
 use crate::api::state::{BatchOutcome, EntryBatch, KeyValue, MapSummary};
 use crate::failure::Failure;
@@ -23,6 +24,8 @@ use crate::output;
 
 const READ_DEADLINE: Duration = DEADLINE.saturating_add(FIRST_SYNC_TIMEOUT);
 const WRITE_DEADLINE: Duration = DEADLINE.saturating_add(DELIVERY_DEADLINE);
+
+const ENTRIES_PATH: &str = "/v1/map-entries";
 
 /// The parameter with the lifetime of a map. More parameters may follow.
 pub(crate) fn lifetime_parameter(map: &MapId) -> String {
@@ -84,7 +87,27 @@ impl Source {
             return Err(node.unexpected());
         };
         node.note_doubt(doubt, requires_data)?;
-        node.download(pages, sink).await
+        let key_value = |Entry { member, key, value, .. }| {
+            let member = Some(member).filter(|member| !member.is_empty());
+            KeyValue { member, ..KeyValue::new(None, &key, &value) }
+        };
+        node.download(pages, key_value, sink).await
+    }
+
+    /// Passes the entries of all shared maps to `sink`, on another thread. Fails if the source may
+    /// lack the cluster's data.
+    pub(crate) async fn export<S: Sink<MapEntry>>(&self, sink: S) -> Result<S, Failure> {
+        let node = match self {
+            Source::Agent(agent) => {
+                return agent.store_reader().requiring_data(true).list(ENTRIES_PATH, sink).await;
+            }
+            Source::Node(node) => node,
+        };
+        let (Outcome::List { doubt }, pages) = node.read(&Command::Export).await? else {
+            return Err(node.unexpected());
+        };
+        node.note_doubt(doubt, true)?;
+        node.download(pages, |entry| MapEntry::from(&decode_entry(entry)), sink).await
     }
 
     /// Also fails if the key is absent. The default member is the source's.
@@ -166,43 +189,39 @@ impl Source {
         agent.write(&(path(None, Some(key)) + &time.unwrap_or_default()), value, DEADLINE).await
     }
 
-    /// Writes entries, and waits a moment until all writes of the source are safe.
+    /// Writes the values of entries to one map, and waits a moment until all writes of the source are
+    /// safe.
     pub(crate) async fn import(
         &self,
         map: &MapId,
-        entries: Vec<(&str, &Bytes)>,
+        entries: &[SharedEntry],
     ) -> Result<BatchOutcome, Failure> {
-        let node = match self {
-            Source::Agent(agent) => return agent.import(map, entries).await,
-            Source::Node(node) => node,
-        };
-        let entry = |(key, value): (&str, &Bytes)| Entry {
-            key: key.to_owned(),
-            value: value.to_vec(),
-            ..Entry::default()
-        };
-        let (command, entries) =
-            (Command::Import { map: map.clone() }, entries.into_iter().map(entry));
-        match node.operate(&command, entries.collect(), WRITE_DEADLINE).await?.0 {
-            Outcome::Written { warning, is_delivering, process, room_bytes, .. } => {
-                Ok(BatchOutcome { warning, delivering: is_delivering, process, room_bytes })
+        let agent = match self {
+            Source::Agent(agent) => agent,
+            Source::Node(node) => {
+                return node.write_batch(&Command::Import { map: map.clone() }, entries).await;
             }
-            _ => Err(node.unexpected()),
+        };
+        let key_value = |entry: &SharedEntry| {
+            KeyValue::new(None, &entry.key, entry.value.as_deref().unwrap_or_default())
+        };
+        let batch = EntryBatch { entries: entries.iter().map(key_value).collect() };
+        Ok(agent.send_for(Method::POST, &path(Some(map), None), &batch, WRITE_DEADLINE).await?)
+    }
+
+    /// As [`Source::import`], for entries of any map with their timestamps, and for deletions.
+    pub(crate) async fn restore(&self, entries: &[SharedEntry]) -> Result<BatchOutcome, Failure> {
+        match self {
+            Source::Agent(agent) => {
+                let batch = RestoreBatch::new(entries);
+                Ok(agent.send_for(Method::POST, ENTRIES_PATH, &batch, WRITE_DEADLINE).await?)
+            }
+            Source::Node(node) => node.write_batch(&Command::Restore, entries).await,
         }
     }
 }
 
 impl Agent {
-    async fn import(
-        &self,
-        map: &MapId,
-        entries: Vec<(&str, &Bytes)>,
-    ) -> Result<BatchOutcome, Failure> {
-        let entries = entries.into_iter().map(|(key, value)| KeyValue::new(None, key, value));
-        let batch = EntryBatch { entries: entries.collect() };
-        Ok(self.send_for(Method::POST, &path(Some(map), None), &batch, WRITE_DEADLINE).await?)
-    }
-
     async fn write(
         &self,
         path: &str,
@@ -243,6 +262,26 @@ impl NodeClient {
         Ok((maps.into_iter().map(summary).collect(), doubt))
     }
 
+    async fn write_batch(
+        &self,
+        command: &Command,
+        entries: &[SharedEntry],
+    ) -> Result<BatchOutcome, Failure> {
+        let entries = entries.iter().map(encode_entry).collect();
+        match self.operate(command, entries, WRITE_DEADLINE).await?.0 {
+            Outcome::Written { warning, is_delivering, process, room_bytes, unix_ms, .. } => {
+                Ok(BatchOutcome {
+                    warning,
+                    delivering: is_delivering,
+                    process,
+                    room_bytes,
+                    unix_ms,
+                })
+            }
+            _ => Err(self.unexpected()),
+        }
+    }
+
     async fn read(&self, command: &Command) -> Result<(Outcome, Pages), Failure> {
         self.operate(command, Vec::new(), READ_DEADLINE).await
     }
@@ -253,17 +292,15 @@ impl NodeClient {
 
     /// The download does not wait for a slow sink, such as a pager, because the node would close the
     /// connection.
-    async fn download<S: Sink<KeyValue>>(
+    async fn download<T: 'static, S: Sink<T>>(
         &self,
         mut pages: Pages,
+        convert: fn(Entry) -> T,
         mut sink: S,
     ) -> Result<S, Failure> {
         let (sender, received) = mpsc::channel::<Vec<Entry>>();
         let passing = spawn_blocking(move || {
-            for Entry { member, key, value } in received.into_iter().flatten() {
-                let member = Some(member).filter(|member| !member.is_empty());
-                sink.push(KeyValue { member, ..KeyValue::new(None, &key, &value) })?;
-            }
+            received.into_iter().flatten().try_for_each(|entry| sink.push(convert(entry)))?;
             Ok::<S, Failure>(sink)
         });
         let download = async move {

@@ -69,6 +69,7 @@ fn every_key_of_every_answer_is_in_the_openapi_document() {
         ("post", "/v1/join", json!({"seeds": [a.gossip]})),
         ("post", "/v1/evict", json!({"name": "d", "for": "1h", "reason": "a test"})),
         ("post", "/v1/maps/{map}", json!({"entries": [{"key": "k", "value": "v"}]})),
+        ("post", "/v1/map-entries", json!({"deletions": [{"map": "map", "key": "k"}]})),
         ("post", "/v1/topics/{topic}", json!("a message")),
         ("post", "/v1/leaders/{group}/claim", claim),
     ];

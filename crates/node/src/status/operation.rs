@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use headcount_store::{MapName, SharedEntry};
 use headcount_swim::Detector;
 pub use headcount_wire::OperationEntry as Entry;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,7 @@ use tokio::task::yield_now;
 use crate::base::error::NodeError;
 use crate::handle::Node;
 use crate::presence::doubt::Doubt;
-use crate::store::{DeliveryError, Error, Limits, SharedMap, Store};
+use crate::store::{DeliveryError, Error, SharedMap, Store};
 
 /// How long a write waits until it can survive a crash of the node.
 pub const DELIVERY_DEADLINE: Duration = Duration::from_secs(3);
@@ -24,6 +25,42 @@ pub struct MapId {
     pub name: String,
     /// How long its entries live.
     pub lifetime: Option<Duration>,
+}
+
+impl From<&MapId> for MapName {
+    fn from(map: &MapId) -> MapName {
+        MapName::new(map.name.as_str(), map.lifetime)
+    }
+}
+
+impl From<&MapName> for MapId {
+    fn from(map: &MapName) -> MapId {
+        let lifetime = (map.lifetime_s > 0).then(|| Duration::from_secs(map.lifetime_s.into()));
+        MapId { name: map.name.to_string(), lifetime }
+    }
+}
+
+/// An entry of [`Command::Export`] or [`Command::Restore`], as it is sent.
+pub fn encode_entry(SharedEntry { map, key, written_ms, value }: &SharedEntry) -> Entry {
+    Entry {
+        member: String::new(),
+        key: key.to_string(),
+        value: value.as_deref().unwrap_or_default().to_vec(),
+        map: map.name.to_string(),
+        lifetime_s: map.lifetime_s,
+        written_ms: *written_ms,
+        is_deletion: value.is_none(),
+    }
+}
+
+/// The reverse of [`encode_entry`].
+pub fn decode_entry(entry: Entry) -> SharedEntry {
+    SharedEntry {
+        map: MapName { name: entry.map.into(), lifetime_s: entry.lifetime_s },
+        key: entry.key.into(),
+        written_ms: entry.written_ms,
+        value: (!entry.is_deletion).then(|| entry.value.into()),
+    }
 }
 
 /// A command. Without a map, it concerns the keys of members.
@@ -41,6 +78,10 @@ pub enum Command {
     Write { map: MapId, key: String },
     /// Writes the request's entries, and waits for all writes of the node.
     Import { map: MapId },
+    /// Lists the entries of all shared maps with their timestamps, or none if it has a doubt.
+    Export,
+    /// As `Import`, for entries that name their maps and timestamps, and for deletions.
+    Restore,
     /// Changes the parameters of the cluster. `None` keeps one.
     Set { detector: Option<String>, detection_time: Option<Duration> },
     /// See [`Node::catching_up`].
@@ -55,7 +96,10 @@ impl Command {
 
     /// Whether the command changes the store or the cluster.
     pub fn is_change(&self) -> bool {
-        matches!(self, Command::Write { .. } | Command::Import { .. } | Command::Set { .. })
+        matches!(
+            self,
+            Command::Write { .. } | Command::Import { .. } | Command::Restore | Command::Set { .. }
+        )
     }
 }
 
@@ -81,6 +125,9 @@ pub enum Outcome {
         process: String,
         /// The remaining capacity of all shared maps.
         room_bytes: usize,
+        /// The time by which the node dates and expires entries. 0 from release 0.3.0.
+        #[serde(default)]
+        unix_ms: u64,
     },
     /// The parameters now. A `warning` says why the change may be lost.
     Set { detector: String, detection_time: Duration, warning: Option<String> },
@@ -131,6 +178,16 @@ pub(crate) async fn carry_out(
     without_entries(match command {
         Command::List { map, prefix } => return list(node, map.map(open), &prefix, turns).await,
         Command::Get { map, member, key } => return get(node, map.map(open), member, key).await,
+        Command::Export => {
+            store.first_sync().await;
+            match export(node, || turns.take()).await {
+                Ok(entries) => {
+                    let entries = entries.map(|entry| encode_entry(&entry));
+                    return (Outcome::List { doubt: None }, Box::new(entries));
+                }
+                Err(doubt) => Outcome::List { doubt: Some(doubt) },
+            }
+        }
         Command::Maps => {
             store.first_sync().await;
             turns.take().await;
@@ -141,15 +198,25 @@ pub(crate) async fn carry_out(
                 doubt,
             }
         }
-        Command::Write { .. } | Command::Import { .. } if node.has_stop_signal() => {
+        Command::Write { .. } | Command::Import { .. } | Command::Restore
+            if node.has_stop_signal() =>
+        {
             Error::Leaving.into()
         }
         Command::Write { map, key } => {
             let value = entries.into_iter().next().map(|entry| entry.value.into());
             write(node, &open(map), &key, value).await.unwrap_or_else(Outcome::from)
         }
+        Command::Import { map } if map.lifetime == Some(Duration::ZERO) => {
+            Error::ZeroLifetime.into()
+        }
         Command::Import { map } => {
-            import(node, &open(map), entries).await.unwrap_or_else(Outcome::from)
+            let map = MapName::from(&map);
+            let entry = |entry| SharedEntry { map: map.clone(), ..decode_entry(entry) };
+            write_batch(node, entries.into_iter().map(entry).collect()).await
+        }
+        Command::Restore => {
+            write_batch(node, entries.into_iter().map(decode_entry).collect()).await
         }
         Command::Set { detector, detection_time } => set(node, detector, detection_time).await,
         Command::CatchingUp => {
@@ -165,7 +232,25 @@ fn doubt(node: &Node) -> Option<String> {
 }
 
 fn entry(member: &str, key: &str, value: Bytes) -> Entry {
-    Entry { member: member.to_owned(), key: key.to_owned(), value: value.into() }
+    Entry {
+        member: member.to_owned(),
+        key: key.to_owned(),
+        value: value.into(),
+        ..Entry::default()
+    }
+}
+
+/// The entries of all shared maps, with their timestamps. Awaits `turn` before each step of the copy.
+///
+/// # Errors
+/// Why the node may lack its cluster's data.
+pub async fn export<F: Future<Output = ()>>(
+    node: &Node,
+    turn: impl Fn() -> F,
+) -> Result<Box<dyn Iterator<Item = SharedEntry> + Send>, String> {
+    doubt(node).map_or(Ok(()), Err)?;
+    let entries = node.store().holder().copy_maps(turn).await;
+    doubt(node).map_or(Ok(entries), Err)
 }
 
 async fn list(node: &Node, map: Option<SharedMap>, prefix: &str, turns: &Turns) -> Answer {
@@ -213,11 +298,13 @@ async fn write(
     Ok(written(node, map.store(), map.entry_delivered(key, DELIVERY_DEADLINE).await.err()))
 }
 
-async fn import(node: &Node, map: &SharedMap, entries: Vec<Entry>) -> Result<Outcome, Error> {
-    let entries = Vec::from_iter(entries.into_iter().map(|it| (it.key, Bytes::from(it.value))));
-    entries.iter().try_for_each(|(key, value)| Limits::default().check(key, Some(value)))?;
-    entries.into_iter().try_for_each(|(key, value)| map.put(key, value))?;
-    Ok(written(node, map.store(), map.delivered(DELIVERY_DEADLINE).await.err()))
+async fn write_batch(node: &Node, entries: Vec<SharedEntry>) -> Outcome {
+    let store = node.store().holder();
+    if let Err(error) = store.put_all(entries) {
+        return error.into();
+    }
+    // The handle of any map waits for the writes to all maps.
+    written(node, store, store.map("", None).delivered(DELIVERY_DEADLINE).await.err())
 }
 
 fn written(node: &Node, store: &Store, error: Option<DeliveryError>) -> Outcome {
@@ -227,6 +314,7 @@ fn written(node: &Node, store: &Store, error: Option<DeliveryError>) -> Outcome 
         is_only_copy: error == Some(DeliveryError::OnlyCopy),
         process: node.own().map(|own| own.life().instance.to_string()).unwrap_or_default(),
         room_bytes: store.map_room_bytes(),
+        unix_ms: store.unix_ms(),
     }
 }
 

@@ -1,7 +1,10 @@
 //! `headcount state`: the keys that members write for all others, and shared maps, which any member
 //! writes.
 
+mod backup;
+mod export;
 mod import;
+mod progress;
 mod scope;
 
 use std::io::{Read, Write};
@@ -45,10 +48,17 @@ pub(crate) enum Command {
     Delete(DeleteArgs),
     /// Prints the keys, and then each change, until Ctrl-C
     Watch(WatchArgs),
-    /// Writes the output of `state list --json` to a shared map
+    /// Writes all shared maps to a backup file
     ///
-    /// Checks all entries and their total size first. Deletes nothing, and restarts the lifetime of
-    /// each entry. Exits with 0 only when all entries can survive a crash of the agent or node.
+    /// The file has each map's lifetime and each entry's timestamp, and only its owner can read it.
+    /// Fails if the agent or node may not have the cluster's data. A failed export leaves an older
+    /// file unchanged.
+    Export(export::Args),
+    /// Restores a backup, or writes a list to a shared map
+    ///
+    /// Checks the whole file and the room for it first. An entry of a backup keeps its expiry, and is
+    /// skipped if it has expired. An entry of a list restarts its lifetime. Exits with 0 only when all
+    /// changes can survive a crash of the agent or node.
     Import(import::Args),
 }
 
@@ -161,6 +171,7 @@ pub(crate) struct DeleteArgs {
 pub(crate) async fn run(command: Command) -> Result<(), Failure> {
     match command {
         Command::List(args) => list(&args).await,
+        Command::Export(args) => export::run(args).await,
         Command::Import(args) => import::run(args).await,
         Command::Maps(args) => maps(&args).await,
         Command::Watch(args) => watch(&args.agent, &args.list).await,

@@ -81,7 +81,7 @@ impl Operations {
             while bytes < PAGE_BYTES
                 && let Some(entry) = entries.next()
             {
-                bytes += entry.member.len() + entry.key.len() + entry.value.len();
+                bytes += entry.member.len() + entry.map.len() + entry.key.len() + entry.value.len();
                 page.entries.push(entry);
             }
             has_more = !page.entries.is_empty();

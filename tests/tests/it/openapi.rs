@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::process::Command;
 
-use headcount_tests::{Agent, skip};
+use headcount_tests::{Agent, in_namespace, skip};
 
 /// Paths that end the agent, never end themselves, or ask a member that another request may just
 /// have ended.
@@ -19,6 +19,13 @@ const LEFT_OUT: [&str; 7] = [
 
 #[test]
 fn random_requests_get_documented_answers_and_never_an_internal_error() {
+    // The agent contacts the random seeds that it is asked to join.
+    in_namespace("random_requests_get_documented_answers_and_never_an_internal_error", |_| {
+        send_random_requests();
+    });
+}
+
+fn send_random_requests() {
     let a = Agent::join("a", &[]);
     let _b = Agent::join("b", &[&a.gossip]);
     let mut schemathesis = Command::new("schemathesis");

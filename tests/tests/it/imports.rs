@@ -91,7 +91,7 @@ crates/store/src
     message
     forgotten shared snapshot topic
     content error
-    item limits rules
+    item limits rules span
 
 crates/arbiter/src
     slow_disk_tests

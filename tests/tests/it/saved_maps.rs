@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use headcount_tests::{Agent, eventually, headcount, in_namespace};
+use serde_json::json;
 
 /// Starts an agent that keeps its files in `folder`, and waits until it has the data.
 fn start(name: &str, folder: &Path, seeds: &[&str]) -> Agent {
@@ -120,4 +121,28 @@ fn maps_that_are_overwritten_stay_saved_on_a_disk_of_over_three_times_their_size
         let a = start("a", Path::new("/run"), &[]);
         assert_eq!(a.request("GET", "/v1/maps/m/round", ""), (200, "35".to_owned()));
     });
+}
+
+#[test]
+fn an_old_file_is_checked_while_its_only_peer_hands_over_and_stops() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = start("a", folder.path(), &[]);
+    let b = start("b", folder.path(), &[&a.gossip]);
+    assert_eq!(b.send("PUT", "/v1/maps/m/gone", "v").0, 204);
+    assert_eq!(headcount(&["wait", "--caught-up", "--agent", &b.http]).code, Some(0));
+    stop(b);
+    // Over 16 MiB of deletions, of which the first is forgotten.
+    assert_eq!(a.send("DELETE", "/v1/maps/m/gone", "").0, 204);
+    let deletion = |key: u32| json!({"map": "d".repeat(255), "key": format!("{key:0255}")});
+    for first in (0..33_000).step_by(3_000) {
+        let batch = json!({"deletions": Vec::from_iter((first..first + 3_000).map(deletion))});
+        assert_eq!(a.send("POST", "/v1/map-entries", &batch.to_string()).0, 200);
+    }
+
+    // One save of b lasts for the whole transfer.
+    let b = start("b", folder.path(), &[&a.gossip]);
+    eventually("b has joined", || b.members().len() == 2);
+    stop(a);
+    eventually("b shows its file", || b.request("GET", "/readyz", "").0 == 200);
+    assert_eq!(entries(&b), 0, "{}", b.log());
 }

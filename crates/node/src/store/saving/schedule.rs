@@ -1,8 +1,10 @@
 //! Decides when the task touches the maps file, and runs the checks of a withheld copy meanwhile.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use headcount_store::SavedCopy;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Saving;
@@ -81,6 +83,16 @@ impl<'a> Schedule<'a> {
             let status = self.store.status();
             let now = Instant::now();
             let decision_at = restore::next_deadline(self.store);
+            // A verdict holds even if its peer has gone since.
+            if let Some(due) =
+                self.checks.try_join_next().and_then(|it| self.end_check(it, &status))
+            {
+                return due;
+            }
+            if !self.can_check(&status) {
+                self.checks = JoinSet::new();
+                (self.checking_since, self.is_unanswered) = (None, false);
+            }
             self.start_check(&status);
             if let Some(due) = self.due(saver, &status, now) {
                 return due;
@@ -104,16 +116,11 @@ impl<'a> Schedule<'a> {
             let follows_status = status.is_running && (is_restoring || saver.lacks_time());
             tokio::select! {
                 biased;
-                Some(verdict) = self.checks.join_next() => match verdict {
-                    Ok(Verdict::Outdated(ids)) => return Due::Restore(Action::Release(ids)),
-                    Ok(Verdict::OutdatedSoFar(ids)) => {
-                        (self.checked_catch_up, self.checking_since) = (Some(status.catch_ups), None);
-                        if !ids.is_empty() {
-                            return Due::Restore(Action::Drop(ids));
-                        }
+                Some(verdict) = self.checks.join_next() => {
+                    if let Some(due) = self.end_check(verdict, &status) {
+                        return due;
                     }
-                    verdict => self.is_unanswered = !matches!(verdict, Ok(Verdict::TooEarly)),
-                },
+                }
                 () = self.saving.wake.notified() => {}
                 () = changed => {}
                 _ = self.store.wait_until(|it| *it != status), if follows_status => {}
@@ -122,12 +129,23 @@ impl<'a> Schedule<'a> {
         }
     }
 
+    /// Starts a check as soon as one is due. Call it during a save, which may last for the whole
+    /// catch-up. Never returns.
+    pub(super) async fn check_meanwhile(&mut self) -> Infallible {
+        if self.store.saved_copy() != SavedCopy::Released {
+            let status = self.store.wait_until(|it| self.can_check(it)).await;
+            self.start_check(&status);
+        }
+        std::future::pending().await
+    }
+
+    fn can_check(&self, status: &Status) -> bool {
+        status.is_running
+            && restore::can_check(status, self.checked_catch_up == Some(status.catch_ups))
+    }
+
     fn start_check(&mut self, status: &Status) {
-        let is_checked = self.checked_catch_up == Some(status.catch_ups);
-        if !status.is_running || !restore::can_check(status, is_checked) {
-            self.checks = JoinSet::new();
-            (self.checking_since, self.is_unanswered) = (None, false);
-        } else if self.checks.is_empty() {
+        if self.can_check(status) && self.checks.is_empty() {
             let lasted = self.checking_since.map(|since| since.elapsed());
             self.checking_since.get_or_insert_with(Instant::now);
             let store = self.store.clone();
@@ -137,6 +155,20 @@ impl<'a> Schedule<'a> {
                 }
                 check(store, lasted.unwrap_or_default()).await
             }));
+        }
+    }
+
+    fn end_check(&mut self, verdict: Result<Verdict, JoinError>, status: &Status) -> Option<Due> {
+        match verdict {
+            Ok(Verdict::Outdated(ids)) => Some(Due::Restore(Action::Release(ids))),
+            Ok(Verdict::OutdatedSoFar(ids)) => {
+                (self.checked_catch_up, self.checking_since) = (Some(status.catch_ups), None);
+                (!ids.is_empty()).then_some(Due::Restore(Action::Drop(ids)))
+            }
+            verdict => {
+                self.is_unanswered = !matches!(verdict, Ok(Verdict::TooEarly));
+                None
+            }
         }
     }
 

@@ -308,6 +308,9 @@ impl World {
 
     fn keep_disk(&self, process: &Process, files: Files, disk: Holdings) {
         let disk = files[0].is_some().then_some(disk);
+        if disk.is_some() {
+            self.ledger.borrow_mut().note_undated(&process.holdings.borrow());
+        }
         self.hosts.borrow_mut()[process.host].volumes.push((files.clone(), disk.clone()));
         self.set_disk(process.host, files, disk);
         self.hosts.borrow_mut()[process.host].is_changing = false;

@@ -4,7 +4,7 @@
 //! A key names an entry of a map, a ban, a missing member or the parameters. Writes are numbered in
 //! the order of their times, and the later write wins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -37,6 +37,8 @@ pub(crate) struct Ledger {
     pub(crate) removals: Versions,
     /// When a node last deleted so much that earlier deletions may be forgotten.
     pub(crate) last_purge: Option<Instant>,
+    /// The entries that a maps file may have, although they are later than its time.
+    pub(crate) undated: BTreeSet<String>,
     /// The write of the parameters that has set each detection time.
     pub(crate) detection_times: BTreeMap<Duration, usize>,
 }
@@ -65,6 +67,15 @@ impl Ledger {
             .is_none_or(|it| self.writes[*it].at.elapsed() > Duration::from_millis(50))
     }
 
+    /// A process has ended with these holdings, which its file may have.
+    pub(crate) fn note_undated(&mut self, holdings: &Holdings) {
+        let is_later =
+            |(_, number): &(&String, &usize)| Some(self.writes[**number].at) > holdings.file_time;
+        let later =
+            Vec::from_iter(holdings.shown.iter().filter(is_later).map(|(key, _)| key.clone()));
+        self.undated.extend(later);
+    }
+
     pub(crate) fn excuses(&self, number: usize) -> bool {
         let write = &self.writes[number];
         write.is_excused && self.last_purge >= Some(write.at)
@@ -81,6 +92,8 @@ pub(crate) struct Holdings {
     /// When the oldest process began whose data may have reached this one.
     pub(crate) since: Instant,
     pub(crate) had_peer: bool,
+    /// The maps file has at least this time. `None`: it may have none.
+    pub(crate) file_time: Option<Instant>,
 }
 
 impl Default for Holdings {
@@ -90,6 +103,7 @@ impl Default for Holdings {
             shown: Versions::new(),
             since: Instant::now(),
             had_peer: false,
+            file_time: None,
         }
     }
 }
@@ -166,9 +180,12 @@ pub(crate) fn difference(world: &World, cluster: &[Rc<Process>]) -> Option<Diffe
                 continue;
             }
             let text = format!("{process} held the write {number} of {key}, and shows {shown:?}");
+            let is_undated =
+                ledger.undated.contains(key) && ledger.last_purge >= Some(ledger.writes[number].at);
             match (key.starts_with(ENTRY), is_removal, ledger.excuses(number)) {
                 (false, ..) => return Some((Wrong::FactLost, text)),
                 (true, false, false) => return Some((Wrong::EntryDropped, text)),
+                (true, true, false) if is_undated => world.report(Wrong::UndatedEntry, text),
                 (true, true, false) => return Some((Wrong::EntryRevived, text)),
                 (true, false, true) => world.report(Wrong::EntrySetAside, text),
                 (true, true, true) => world.report(Wrong::ForgottenDeletion, text),

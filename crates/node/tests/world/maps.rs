@@ -28,11 +28,13 @@ const MARKER: &str = "gone ";
 pub(crate) struct State {
     watch: Changes<EntryChange>,
     is_complete: bool,
+    /// Since when the node has its cluster's data, and no doubt.
+    current_since: Option<Instant>,
 }
 
 impl State {
     pub(crate) fn new(node: &Node) -> State {
-        State { watch: map(node).watch(), is_complete: false }
+        State { watch: map(node).watch(), is_complete: false, current_since: None }
     }
 }
 
@@ -134,6 +136,11 @@ pub(crate) async fn purge(world: &World, process: &Process, random: &mut Random)
 
 pub(crate) fn observe(world: &World, process: &Process) {
     let (state, holdings) = (&mut process.maps.borrow_mut(), &mut process.holdings.borrow_mut());
+    let is_current = state.is_complete && process.node.doubt().is_none();
+    state.current_since = is_current.then(|| state.current_since.unwrap_or_else(Instant::now));
+    if state.current_since.is_some_and(|since| since.elapsed() > SAVED_AFTER) {
+        holdings.file_time = Some(Instant::now());
+    }
     while let Some(change) = at_once(state.watch.next()).flatten() {
         match change {
             EntryChange::Set { key, value } => {

@@ -78,6 +78,8 @@ pub(crate) enum Wrong {
     ForgottenDeletion,
     /// Only an absent file had the entry, while the cluster forgot deletions.
     EntrySetAside,
+    /// An old file brings back an entry that it got while its node lacked the cluster's data.
+    UndatedEntry,
 
     // `docs/known-faults.md`.
     /// Failed probes lengthen the period of `lifeguard`, but not the timeouts of contact.

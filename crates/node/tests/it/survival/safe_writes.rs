@@ -4,7 +4,7 @@ use std::fs;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use headcount::store::{Error, SharedMap};
+use headcount::store::{DeliveryError, Error, SharedMap};
 use tokio::time::sleep;
 
 use super::saved_maps::{Hosts, text};
@@ -100,4 +100,35 @@ async fn the_create_of_a_current_node_wins_against_a_deletion_that_is_on_its_way
     sleep(SECOND / 20).await;
     create(&hosts.map("b"), "k");
     hosts.assert_all_have("k=default").await;
+}
+
+#[test]
+fn a_disk_that_hangs_is_a_problem_and_the_peer_suffices_until_it_answers() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).max_blocking_threads(1).build().unwrap();
+    runtime.block_on(async {
+        let hosts = Hosts::new(&["a", "b"]).await;
+        // All file operations wait for this thread, which also keeps the clock from advancing by itself.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        let clock = tokio::spawn(async {
+            loop {
+                tokio::time::advance(SECOND / 200).await;
+            }
+        });
+        let write = async || {
+            hosts.map("a").put("p", "1").unwrap();
+            hosts.map("a").delivered(SECOND * 3).await
+        };
+        let has_problem =
+            || hosts.cluster.node("a").problems().iter().any(|it| it.kind == "state_file");
+        assert_eq!((write().await, has_problem()), (Err(DeliveryError::TimedOut), false));
+        sleep(SECOND * 8).await;
+        assert_eq!((write().await, has_problem()), (Ok(()), true));
+
+        clock.abort();
+        drop(release);
+        sleep(SECOND).await;
+        assert!(!has_problem());
+    });
 }

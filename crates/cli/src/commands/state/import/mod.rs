@@ -6,8 +6,10 @@ mod plan;
 mod text;
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt, stream};
 use headcount::internal::SharedEntry;
 use headcount::internal::operation::MapId;
 
@@ -23,6 +25,9 @@ use crate::show::format::plural;
 
 /// A batch ends after this many bytes, as the limit of the maps counts them.
 const BATCH_BYTES: usize = 256 << 10;
+
+/// This many batches share a sync of an agent's disk.
+const CONCURRENT_BATCHES: usize = 8;
 
 /// How long the command waits after the last batch, while the agent is still delivering.
 const SAFE_DEADLINE: Duration = Duration::from_secs(60);
@@ -52,7 +57,7 @@ struct Target<'a> {
     /// Set if all batches are plain writes to this map.
     map: Option<MapId>,
     /// Known after the first batch.
-    process: Option<String>,
+    process: OnceLock<String>,
 }
 
 pub(super) async fn run(Args { source, scope, replace, file }: Args) -> Result<(), Failure> {
@@ -63,16 +68,19 @@ pub(super) async fn run(Args { source, scope, replace, file }: Args) -> Result<(
 
     // Without the cluster's data, the room is unknown, and so are the writes that an entry must beat.
     source.maps(true).await?;
-    let mut target =
-        Target { source: &source, map: scope.map().filter(|_| !replace), process: None };
+    let target =
+        Target { source: &source, map: scope.map().filter(|_| !replace), process: OnceLock::new() };
     let first = target.send(&[]).await?;
     let contents = input.read(&first)?;
     let expired = contents.expired;
+    // With less room, the order of the writes matters. A node takes few commands at a time.
+    let is_concurrent = contents.bytes <= first.room_bytes && matches!(source, Source::Agent(_));
+    let concurrency = if is_concurrent { CONCURRENT_BATCHES } else { 1 };
     let Plan { writes, deletions } =
         Plan::new(&source, contents, first.room_bytes, replace).await?;
 
-    target.send_all(&writes, "written").await?;
-    target.send_all(&deletions, "deleted").await?;
+    target.send_all(&writes, concurrency, "written").await?;
+    target.send_all(&deletions, concurrency, "deleted").await?;
     let mut summary = format!("imported {}", plural(writes.len() as u64, "key"));
     if expired > 0 {
         summary += &format!(", skipped {}", plural(expired, "expired key"));
@@ -87,12 +95,12 @@ pub(super) async fn run(Args { source, scope, replace, file }: Args) -> Result<(
 }
 
 impl Target<'_> {
-    async fn send(&mut self, batch: &[SharedEntry]) -> Result<BatchOutcome, Failure> {
+    async fn send(&self, batch: &[SharedEntry]) -> Result<BatchOutcome, Failure> {
         let outcome = match &self.map {
             Some(map) => self.source.import(map, batch).await?,
             None => self.source.restore(batch).await?,
         };
-        if *self.process.get_or_insert_with(|| outcome.process.clone()) != outcome.process {
+        if *self.process.get_or_init(|| outcome.process.clone()) != outcome.process {
             let text =
                 "the agent or node has restarted, and may have lost entries; run the import again";
             return Err(Failure::Unmet(text.to_owned()));
@@ -100,20 +108,28 @@ impl Target<'_> {
         Ok(outcome)
     }
 
-    async fn send_all(&mut self, entries: &[SharedEntry], verb: &str) -> Result<(), Failure> {
+    async fn send_all(
+        &self,
+        entries: &[SharedEntry],
+        concurrency: usize,
+        verb: &str,
+    ) -> Result<(), Failure> {
         let mut progress = Progress::start();
-        let mut sent = 0;
-        while sent < entries.len() {
-            let batch = next_batch(&entries[sent..]);
-            self.send(batch).await?;
-            sent += batch.len();
+        let (mut sent, mut rest) = (0, entries);
+        let batches = std::iter::from_fn(|| {
+            rest.split_off(..next_batch(rest).len()).filter(|it| !it.is_empty())
+        });
+        let send = async |batch: &[SharedEntry]| self.send(batch).await.map(|_| batch.len());
+        let mut results = stream::iter(batches).map(send).buffered(concurrency);
+        while let Some(count) = results.next().await {
+            sent += count?;
             progress.show(|| format!("{verb}: {sent} of {}", plural(entries.len() as u64, "key")));
         }
         Ok(())
     }
 
     /// Returns why the changes are not safe, if the wait ends before they are.
-    async fn wait_until_safe(&mut self) -> Result<Option<String>, Failure> {
+    async fn wait_until_safe(&self) -> Result<Option<String>, Failure> {
         let began = Instant::now();
         loop {
             let BatchOutcome { warning, delivering, .. } = self.send(&[]).await?;

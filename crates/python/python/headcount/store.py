@@ -90,7 +90,8 @@ class SharedMap(MutableMapping[str, bytes]):
 
         Raises `NotSynchronizedError` if the key may only seem absent, because the entries of the peers have not
         arrived. A blocking node first waits up to ten seconds for them. With asyncio, await `Store.complete` first.
-        While the node has a doubt, `default` loses to any write that the node has missed, unless the map has a lifetime.
+        While the node has a doubt, `default` loses to any write that the node has missed, except another such default.
+        That holds only in a map without a lifetime.
         """
         if key not in self:
             self._wait_for_peers()

@@ -39,6 +39,10 @@ fn send_random_requests() {
     schemathesis.args(["--seed", "1", "--max-examples", "50", "--generation-database", "none"]);
     // It keeps notes in its working directory.
     let notes = tempfile::tempdir().expect("a directory");
+    // Its own list of refusals lacks 413, which a large invalid body gets.
+    let refusals = "[checks.negative_data_rejection]
+expected-statuses = [400, 401, 403, 404, 405, 406, 409, 413, 415, 422, 428, 429, '5xx']";
+    std::fs::write(notes.path().join("schemathesis.toml"), refusals).expect("written");
     run(schemathesis.current_dir(notes.path()));
 }
 

@@ -264,7 +264,7 @@ impl World {
         self.observe(process);
         let (shown, began) = (process.holdings.borrow().shown.clone(), Instant::now());
         let mut sessions = tokio::task::JoinSet::new();
-        for session in process.sessions.borrow().iter().cloned() {
+        for session in process.sessions.borrow().clone() {
             sessions.spawn(async move { session.leave(deadline.min(3 * SECOND)).await });
         }
         let (leave, _) = tokio::join!(process.node.leave(deadline), sessions.join_all());

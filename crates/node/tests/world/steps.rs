@@ -297,7 +297,8 @@ impl World {
         let graceful = random.pick(&[0.0, 0.5, 1.0, 1.0]);
         let longest = random.pick(&[Duration::ZERO, SECOND / 10, 8 * SECOND]);
         let mut ends = Vec::new();
-        for process in processes.iter().cloned() {
+        for process in processes {
+            let process = Rc::clone(process);
             let (world, is_graceful, mut own) =
                 (Rc::clone(self), random.chance(graceful), random.fork());
             ends.push(spawn_local(async move { world.end(&process, is_graceful, &mut own).await }));

@@ -190,7 +190,7 @@ impl World {
 
     async fn sample(self: Rc<World>) {
         let mut random = Random::new(0);
-        for number in 1_u64.. {
+        for number in 1..u64::MAX {
             sleep(SAMPLE).await;
             let running = self.running();
             doubts::check_all(&self);

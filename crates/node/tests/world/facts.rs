@@ -118,6 +118,10 @@ pub(crate) async fn change_ban(world: &World, process: &Process, random: &mut Ra
 }
 
 pub(crate) async fn set(world: &World, process: &Process, random: &mut Random) {
+    // A stalled process would date the change when it resumes, and not in the ledger's order.
+    if !process.is_awake() {
+        return;
+    }
     if !world.ledger.borrow().is_ordered(PARAMETERS) {
         return;
     }

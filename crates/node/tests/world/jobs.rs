@@ -177,8 +177,11 @@ pub(crate) fn check(world: &World) {
             let is_own = |seed: &_| *seed == process.node.address();
             matches!(world.setup.seeds, Seeds::Fixed(_)) && process.seeds.iter().all(is_own)
         };
+        // A process that joins a founder is in its new cluster.
+        let splits = |it: &Rc<Process>| is_founder(it) && it.sees(&one) != it.sees(&other);
+        let is_split = is_founder(&one) || is_founder(&other) || world.running().iter().any(splits);
         let wrong = match world.clusters().len() {
-            _ if is_founder(&one) || is_founder(&other) => Wrong::FounderRunsEveryJob,
+            _ if is_split => Wrong::FounderRunsEveryJob,
             1 => Wrong::JobRunsTwice,
             _ => Wrong::NoCommonSeed,
         };

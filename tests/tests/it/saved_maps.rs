@@ -130,6 +130,8 @@ fn an_old_file_is_checked_while_its_only_peer_hands_over_and_stops() {
     let b = start("b", folder.path(), &[&a.gossip]);
     assert_eq!(b.send("PUT", "/v1/maps/m/gone", "v").0, 204);
     assert_eq!(headcount(&["wait", "--caught-up", "--agent", &b.http]).code, Some(0));
+    // After 3 s, the two count as a running cluster.
+    std::thread::sleep(std::time::Duration::from_secs(4));
     stop(b);
     // Over 16 MiB of deletions, of which the first is forgotten.
     assert_eq!(a.send("DELETE", "/v1/maps/m/gone", "").0, 204);
@@ -139,8 +141,9 @@ fn an_old_file_is_checked_while_its_only_peer_hands_over_and_stops() {
         assert_eq!(a.send("POST", "/v1/map-entries", &batch.to_string()).0, 200);
     }
 
-    // One save of b lasts for the whole transfer.
-    let b = start("b", folder.path(), &[&a.gossip]);
+    // a stops before b is ready, and one save of b may last for the whole transfer.
+    let state = folder.path().join("b");
+    let b = Agent::start_with("b", &[&a.gossip], &["--state", state.to_str().unwrap()]);
     eventually("b has joined", || b.members().len() == 2);
     stop(a);
     eventually("b shows its file", || b.request("GET", "/readyz", "").0 == 200);

@@ -47,9 +47,12 @@ crates/node/src
     base
 
 crates/node/src/store
-    first_sync map saving task
-    backup behind compare delivery flush map_notes members refresh session topic
-    transfer
+    flush map task
+    backup delivery map_notes members refresh session topic
+    saving transfer
+    first_sync
+    behind compare
+    replica
     downloads initial link status
 
 crates/node/src/store/saving
@@ -268,6 +271,21 @@ fn the_parts_of_the_detector_and_their_base_do_not_name_the_detector() {
             let source = fs::read_to_string(&file).expect("text");
             assert!(!source.contains("FailureDetector"), "{}", file.display());
         }
+    }
+}
+
+/// A method of `Store` can call any part of the store, and the scanner sees no method calls.
+#[test]
+fn the_parts_of_the_store_do_not_name_the_store() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/node/src/store");
+    let above_the_parts = "backup flush map map_notes members refresh session task topic";
+    for file in files(&folder) {
+        let module = module_of(&file);
+        let is_part =
+            module.get(1).is_some_and(|it| !above_the_parts.split(' ').any(|name| name == it));
+        let paths = paths(&fs::read_to_string(&file).expect("text"), &module);
+        let names_store = paths.iter().any(|path| *path == ["store", "Store"]);
+        assert!(!(is_part && names_store), "{}", file.display());
     }
 }
 

@@ -135,9 +135,9 @@ impl<T: Transport> Driver<T> {
     pub(super) fn catch_up_if_joining(&mut self) {
         let knows_other_host = self.engine.is_other_host_live();
         if self.join_attempts.take_join_from_alone(knows_other_host) {
-            self.answers.store.catch_up();
+            self.answers.store.sync().catch_up();
         }
-        self.answers.store.follow_found(self.engine.found());
+        self.answers.store.sync().follow_found(self.engine.found());
     }
 
     /// Counts the members that this step publishes, so `members()` is complete once `ready()` returns.

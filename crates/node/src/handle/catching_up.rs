@@ -42,7 +42,7 @@ impl Node {
     pub fn is_ready_with_data(&self) -> bool {
         // The store may begin to compare itself with the peers.
         let _runtime = self.runtime().enter();
-        self.is_ready() && self.inner.store.holder().allows_readiness()
+        self.is_ready() && self.inner.store.holder().sync().allows_readiness()
     }
 
     /// Waits until [`Node::is_ready_with_data`]. A service then sets its state to
@@ -53,7 +53,7 @@ impl Node {
     /// [`NodeError::Stopped`] if the node stops first.
     pub async fn ready_with_data(&self) -> Result<(), NodeError> {
         self.ready().await?;
-        self.inner.store.holder().readiness_allowed().await;
+        self.inner.store.holder().sync().readiness_allowed().await;
         self.ready().await
     }
 
@@ -82,7 +82,7 @@ impl Node {
         if !self.is_ready() {
             return Some("it has not joined its cluster".to_owned());
         }
-        if !self.inner.store.is_settled() {
+        if !self.inner.store.sync().is_settled() {
             return Some("it has just started, and a running cluster may still find it".to_owned());
         }
         if self.members().live_len() > 1 && !self.inner.shared.knows_other_host() {

@@ -185,7 +185,7 @@ impl Node {
         let mut calls = if may_go_on { store.call_nearest_peers() } else { JoinSet::new() };
         let time = (patience / 2).min(time_left / 3 * 2);
         let (mut flushed, mut is_saved, _) =
-            tokio::join!(store.flush(time), store.save_within(time), self.share_change(time));
+            tokio::join!(store.flush(time), self.save_within(time), self.share_change(time));
         let (mut waited, flush_end) = (began.elapsed(), Instant::now());
         let spare_time_left = || spare_time.saturating_sub(flush_end.elapsed());
         let mut messages_since = flush_end;
@@ -214,9 +214,15 @@ impl Node {
             }
         }
         if flushed.maps != Holder::Staying && !is_saved {
-            is_saved = store.save_within(spare_time_left()).await;
+            is_saved = self.save_within(spare_time_left()).await;
         }
         (Outcome { flushed, is_saved, is_stranded: false }, waited)
+    }
+
+    /// False if this node saves no maps.
+    async fn save_within(&self, time: Duration) -> bool {
+        let Some(saving) = self.store().saving() else { return false };
+        saving.save_within(time).await
     }
 
     /// Goes on with a flush that has run out of time. It tries one peer at a time, because the link

@@ -401,7 +401,7 @@ impl Node {
             // At the deadline the report shows which seeds are still pending.
             let _ = timeout(deadline, joined).await;
             if was_alone && report.members() > 1 {
-                self.inner.store.catch_up();
+                self.inner.store.sync().catch_up();
             }
             report
         })

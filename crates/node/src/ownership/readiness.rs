@@ -30,7 +30,7 @@ impl Readiness {
         let name = &*self.name;
         // A deploy that stopped the next voter before this one votes would end the quorum.
         let is_silent = || self.shared.read().quorum().silent().iter().any(|voter| voter == name);
-        self.store.has_data()
+        self.store.sync().has_data()
             && self.shared.own(name).is_some_and(|own| own.serving() == Serving::Serving)
             && !(self.requires_quorum && is_silent())
     }

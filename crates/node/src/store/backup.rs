@@ -12,13 +12,13 @@ impl Store {
         turn: impl Fn() -> F,
     ) -> Box<dyn Iterator<Item = SharedEntry> + Send> {
         turn().await;
-        let maps = Vec::from_iter(self.lock().maps().cloned());
+        let maps = Vec::from_iter(self.replica.lock().maps().cloned());
         let mut copies = Vec::new();
         for map in maps {
-            let mut copy = MapCopy::whole_entries(&self.lock(), map);
+            let mut copy = MapCopy::whole_entries(&self.replica.lock(), map);
             loop {
                 turn().await;
-                if copy.step(&self.lock()) {
+                if copy.step(&self.replica.lock()) {
                     break;
                 }
             }
@@ -33,17 +33,17 @@ impl Store {
             return Ok(());
         }
         self.check_running()?;
-        self.change_and_send(|store| {
-            let now = self.set_time(store);
+        self.replica.change_and_send(|store| {
+            let now = self.replica.set_time(store);
             let before = store.last_change();
             store.put_all(now, entries)?;
-            self.note_map_write(store, before);
+            self.inner.deliveries.note_write(store, before);
             Ok(())
         })
     }
 
     /// The time by which this node dates and expires entries.
     pub(crate) fn unix_ms(&self) -> u64 {
-        self.inner.shared.unix_ms()
+        self.replica.shared.unix_ms()
     }
 }

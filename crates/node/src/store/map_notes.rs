@@ -26,7 +26,7 @@ impl MapNotes {
 
     /// Returns whether a change is still unchecked.
     pub(super) fn check(&mut self, store: &Store) -> bool {
-        let (shared, store) = (&store.inner.shared, store.lock());
+        let (shared, store) = (&store.replica.shared, store.replica.lock());
         let change = store.last_change();
         match self.checked {
             Some((checked, _)) if checked == change => return false,

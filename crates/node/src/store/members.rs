@@ -7,7 +7,8 @@ use headcount_state::Name;
 use headcount_store::{Item, Key, Keys};
 use headcount_swim::{Member, Members};
 
-use crate::store::{Changes, Store, process};
+use crate::store::replica::process;
+use crate::store::{Changes, Store};
 
 /// A member, together with the keys that it has written to the key-value store since it last
 /// started.
@@ -43,15 +44,15 @@ pub enum ServingChange {
 impl Store {
     /// Looks up a member by name, whatever its status, and returns the member with all its keys.
     pub fn member(&self, name: &str) -> Option<MemberState> {
-        let store = self.lock();
-        Some(MemberState::of(&self.inner.shared.member(name)?, &store))
+        let store = self.replica.lock();
+        Some(MemberState::of(&self.replica.shared.member(name)?, &store))
     }
 
     /// A consistent snapshot of all members, in any status, with this node's copy of each member's
     /// key-value pairs.
     pub fn snapshot(&self) -> Vec<MemberState> {
-        let store = self.lock();
-        self.inner.shared.members().iter().map(|member| MemberState::of(member, &store)).collect()
+        let store = self.replica.lock();
+        self.replica.shared.members().iter().map(|member| MemberState::of(member, &store)).collect()
     }
 
     /// Returns a stream that tracks which members are [serving](Member::is_serving) (able to
@@ -80,7 +81,7 @@ impl Store {
     pub fn watch_serving(&self, required: &[&str]) -> Changes<ServingChange> {
         let required = required.iter().copied().map(Key::from).collect();
         let mut watch = ServingWatch { required, ..ServingWatch::default() };
-        let shared = Arc::clone(&self.inner.shared);
+        let shared = Arc::clone(&self.replica.shared);
         self.follow(move |store| watch.next(&shared.read().members, store))
     }
 }

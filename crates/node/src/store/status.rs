@@ -1,12 +1,7 @@
-//! Publishes where the store stands, for all that wait for it.
-//!
-//! The store's task publishes after each of its steps. So whoever changes a part of the status must
-//! wake that task.
+//! Where the store stands.
 
 use headcount_store::SavedCopy;
 use headcount_swim::Found;
-
-use crate::store::Store;
 
 /// Where the store stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,9 +9,9 @@ pub(super) struct Status {
     pub(super) is_running: bool,
     pub(super) is_ready: bool,
     pub(super) knows_other_host: bool,
-    /// See [`Store::is_settled`].
+    /// See `FirstSync::is_settled`.
     pub(super) is_settled: bool,
-    /// See [`Store::is_sole`].
+    /// See `FirstSync::is_sole`.
     pub(super) is_sole: bool,
     pub(super) found: Found,
     pub(super) has_doubt: bool,
@@ -26,7 +21,7 @@ pub(super) struct Status {
     pub(super) has_caught_up: bool,
     /// Whether a complete peer has answered in this catch-up.
     pub(super) has_source: bool,
-    /// See [`Store::is_synchronized`].
+    /// See `FirstSync::is_synchronized`.
     pub(super) is_synchronized: bool,
     /// Whether a bounded wait for that should go on.
     pub(super) may_synchronize_soon: bool,
@@ -52,32 +47,5 @@ impl Status {
     /// Whether the store has its cluster's data at this moment, as far as this node can know.
     pub(super) fn is_current(&self) -> bool {
         self.is_synchronized && self.is_released() && !self.has_doubt
-    }
-}
-
-impl Store {
-    /// The store must not be locked.
-    pub(super) fn publish_status(&self) {
-        if !self.inner.status.is_closed() {
-            self.inner.status.send_if_modified(|published| {
-                let before = std::mem::replace(published, self.status());
-                before != *published
-            });
-        }
-    }
-
-    /// Waits until the status meets a condition, or the node has stopped. Cancel safe.
-    pub(super) async fn wait_until(&self, is_met: impl Fn(&Status) -> bool) -> Status {
-        let mut published = self.inner.status.subscribe();
-        loop {
-            // The task may not have seen the latest change yet.
-            self.publish_status();
-            let status = *published.borrow_and_update();
-            if !status.is_running || is_met(&status) {
-                return status;
-            }
-            // Never fails, because the store has the sender.
-            let _ = published.changed().await;
-        }
     }
 }

@@ -54,14 +54,14 @@ impl StoreTask {
         let mut ready_since = None;
         let mut catching_up_since = None;
         let mut followed = None;
-        let mut status_due = self.store.next_status_change();
+        let mut status_due = self.store.sync().next_status_change();
 
         loop {
-            let due = self.store.lock().poll_timeout();
+            let due = self.store.replica.lock().poll_timeout();
             let latest = Instant::now() + pause;
             let latest = status_due.map_or(latest, |at: Instant| at.min(latest));
-            let due = due.map_or(latest, |at| self.store.inner.clock.instant(at).min(latest));
-            let now = || self.store.inner.clock.now();
+            let due = due.map_or(latest, |at| self.store.replica.clock.instant(at).min(latest));
+            let now = || self.store.replica.clock.now();
             let mut merged_updates = 0;
             tokio::select! {
                 // The order never depends on chance, so that tests repeat themselves. Datagrams
@@ -71,39 +71,39 @@ impl StoreTask {
                     Some(event) => {
                         match &event {
                             Event::Snapshot(members) | Event::Gap { members, .. } => {
-                                members.others().for_each(|member| self.store.meet_host(member));
+                                members.others().for_each(|member| self.store.sync().meet_host(member));
                             }
-                            _ => event.member().into_iter().for_each(|it| self.store.meet_host(it)),
+                            _ => event.member().into_iter().for_each(|it| self.store.sync().meet_host(it)),
                         }
-                        self.store.change(|store| follow_members(store, &event));
+                        self.store.replica.change(|store| follow_members(store, &event));
                         if brings_peer_within_reach(&event) {
                             self.store.restart_spreading();
                         }
                         // Some readers follow tags and serving states, which the store does not
                         // hold.
-                        self.store.wake_readers();
+                        self.store.replica.wake_readers();
                     }
                     None => break,
                 },
                 Some(Ok((peer, reply))) = self.requests.join_next() => {
-                    self.store.downloads().end(peer, reply.as_ref());
+                    self.store.replica.downloads().end(peer, reply.as_ref());
                     merged_updates = reply.as_ref().map_or(0, |reply| reply.updates.len());
-                    self.store.change(|store| store.answered(now(), peer, reply.as_ref()));
+                    self.store.replica.change(|store| store.answered(now(), peer, reply.as_ref()));
                 }
-                Some(input) = self.inputs.recv() => self.store.change(|store| input.pass_to(store, now())),
-                () = self.store.inner.work.notified() => {}
+                Some(input) = self.inputs.recv() => self.store.replica.change(|store| input.pass_to(store, now())),
+                () = self.store.replica.work.notified() => {}
                 () = sleep_until(due) => {}
             }
 
             self.follow_instance();
-            self.store.limit_old_messages();
-            if self.store.is_provisional() && self.shared.knows_other_host() {
-                self.store.catch_up();
+            self.store.sync().limit_old_messages();
+            if self.store.sync().is_provisional() && self.shared.knows_other_host() {
+                self.store.sync().catch_up();
             }
             self.follow_hosts(&mut followed);
 
-            let now = self.store.change(|store| {
-                let now = self.store.set_time(store);
+            let now = self.store.replica.change(|store| {
+                let now = self.store.replica.set_time(store);
                 store.tick(now);
                 now
             });
@@ -111,11 +111,11 @@ impl StoreTask {
             maps.set(self.full_maps());
             let has_unchecked_maps = notes.check(&self.store);
 
-            let lag = self.store.lock().lag(now);
-            let has_caught_up = self.store.lock().has_caught_up();
+            let lag = self.store.replica.lock().lag(now);
+            let has_caught_up = self.store.replica.lock().has_caught_up();
             if !has_caught_up && self.shared.is_ready() {
                 self.complete_if_alone(*ready_since.get_or_insert_with(Instant::now));
-            } else if has_caught_up && !self.store.is_provisional() {
+            } else if has_caught_up && !self.store.sync().is_provisional() {
                 // A later join restarts the catch-up just before it publishes the new members. The
                 // node must not count as alone in that moment.
                 ready_since = None;
@@ -130,20 +130,22 @@ impl StoreTask {
                 is_catching_up.then(|| catching_up_since.unwrap_or_else(Instant::now));
             let catching_up = catching_up_since.map_or(Duration::ZERO, |since| since.elapsed());
 
-            let progress = self.store.downloads().progress();
+            let progress = self.store.replica.downloads().progress();
             let is_fetching = progress.is_some() || !self.requests.is_empty();
-            let may_lack_keys = !has_caught_up || self.store.is_provisional();
+            let may_lack_keys = !has_caught_up || self.store.sync().is_provisional();
             let needs_check = lag.is_some() || may_lack_keys || is_fetching || has_unchecked_maps;
             pause = if needs_check { CHECK_INTERVAL } else { IDLE };
             lagging.set(behind::problem(&self.name, lag, progress, catching_up));
 
             // First, so that no change falls between the two.
-            status_due = self.store.next_status_change();
-            self.store.start_comparisons();
-            self.store.publish_status();
+            status_due = self.store.sync().next_status_change();
+            self.store.sync().start_comparisons();
+            self.store.sync().publish_status();
 
             // The next step is due at once, and the protocol may run on this thread.
-            if merged_updates >= LARGE_PAGE_UPDATES || self.store.lock().has_expired_entries(now) {
+            if merged_updates >= LARGE_PAGE_UPDATES
+                || self.store.replica.lock().has_expired_entries(now)
+            {
                 tokio::task::yield_now().await;
             }
         }
@@ -152,20 +154,20 @@ impl StoreTask {
     /// While the store catches up, looks for its first other host. `followed` holds the members of
     /// the last call.
     fn follow_hosts(&self, followed: &mut Option<Members>) {
-        if self.store.lock().has_caught_up() {
+        if self.store.replica.lock().has_caught_up() {
             *followed = None;
             return;
         }
         let members = self.shared.members();
         if !followed.as_ref().is_some_and(|known| known.shares_list_with(&members)) {
-            self.store.note_first_host();
+            self.store.sync().note_first_host();
             *followed = Some(members);
         }
     }
 
     /// Failed hosts count as peers while this node may be cut off from them.
     fn complete_if_alone(&self, ready_since: Instant) {
-        let own = self.store.lock().owner().member;
+        let own = self.store.replica.lock().owner().member;
         let members = self.shared.members();
         let may_be_cut_off = self.shared.doubt().is_some();
         let is_peer = |member: &Member| {
@@ -176,7 +178,7 @@ impl StoreTask {
         if ready_since.elapsed() >= ALONE_AFTER
             && !self.shared.directory.iter().any(|it| is_peer(&it))
         {
-            self.store.complete_alone(may_be_cut_off);
+            self.store.sync().complete_alone(may_be_cut_off);
         }
     }
 
@@ -196,23 +198,23 @@ impl StoreTask {
     fn follow_instance(&self) {
         let instance = self.store.inner.instance.load(Ordering::Relaxed);
         if let Some(instance) = Instance::from_u64(instance) {
-            self.store.change(|store| store.set_own_instance(instance));
+            self.store.replica.change(|store| store.set_own_instance(instance));
         }
     }
 
     fn send(&mut self) {
-        while let Some(output) = self.store.change(headcount_store::Store::poll_output) {
+        while let Some(output) = self.store.replica.change(headcount_store::Store::poll_output) {
             match output {
                 Output::Tell(peer, message) => {
-                    if !self.store.inner.link.tell(peer, &message) {
+                    if !self.store.replica.link.tell(peer, &message) {
                         self.store.count_dropped();
                     }
                 }
                 Output::Ask(peer, message) => {
                     let store = self.store.clone();
-                    let meter = self.store.downloads().begin(peer);
+                    let meter = self.store.replica.downloads().begin(peer);
                     self.requests.spawn(async move {
-                        (peer, store.ask_metered(peer, message, meter).await)
+                        (peer, store.replica.ask_metered(peer, message, meter).await)
                     });
                 }
             }

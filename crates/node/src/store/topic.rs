@@ -6,7 +6,8 @@ use headcount_store::{Error, Published, Subscription};
 use headcount_swim::Member;
 use tokio::time::{Instant, sleep};
 
-use crate::store::{Changes, Store, process};
+use crate::store::replica::process;
+use crate::store::{Changes, Store};
 
 /// How often a caller looks whether a peer has confirmed a message.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
@@ -27,28 +28,28 @@ impl Store {
     /// newest.
     pub fn publish(&self, topic: &str, content: impl AsRef<[u8]>) -> Result<(), Error> {
         self.check_running()?;
-        let now = self.inner.clock.now();
-        self.change_and_send(|store| store.publish(now, topic, content.as_ref()))
+        let now = self.replica.clock.now();
+        self.replica.change_and_send(|store| store.publish(now, topic, content.as_ref()))
     }
 
     /// For the agent: waits until one live member that `is_peer` accepts has this node's last
     /// message. Returns false once there is no such member. The caller bounds the wait. Cancel
     /// safe.
     pub(crate) async fn confirm_message(&self, is_peer: impl Fn(&Member) -> bool) -> bool {
-        let revision = self.lock().message_revision();
+        let revision = self.replica.lock().message_revision();
         let mut ask_at = Instant::now();
         let mut pause = LOOK_INTERVAL;
         loop {
-            let mut peers = self.live_peers();
+            let mut peers = self.replica.live_peers();
             peers.retain(&is_peer);
-            if peers.iter().any(|peer| self.lock().has_confirmed(process(peer), revision)) {
+            if peers.iter().any(|peer| self.replica.lock().has_confirmed(process(peer), revision)) {
                 return true;
             }
-            if peers.is_empty() || !self.inner.shared.is_running() {
+            if peers.is_empty() || !self.replica.shared.is_running() {
                 return false;
             }
             if ask_at <= Instant::now() {
-                self.change_and_send(|store| store.ask_to_confirm(revision));
+                self.replica.change_and_send(|store| store.ask_to_confirm(revision));
                 ask_at = Instant::now() + pause;
                 pause = CONFIRM_PAUSE_MAX.min(pause * 2);
             }
@@ -70,13 +71,13 @@ impl Store {
     /// of messages that never reached this node before their publisher died. With more than 1,024
     /// publishers, the messages of a forgotten process that returns can arrive twice.
     pub fn subscribe(&self, topic: &str) -> Changes<Published> {
-        let mut subscription = Subscription::new(&self.lock(), topic);
+        let mut subscription = Subscription::new(&self.replica.lock(), topic);
         self.follow(move |store| subscription.next(store))
     }
 
     /// For the agent, which finds out by itself which messages are old.
     pub(crate) fn subscribe_with_old_messages(&self, topic: &str) -> Changes<Published> {
-        let mut subscription = Subscription::new(&self.lock(), topic).with_old_messages();
+        let mut subscription = Subscription::new(&self.replica.lock(), topic).with_old_messages();
         self.follow(move |store| subscription.next(store))
     }
 }

@@ -1,13 +1,15 @@
 //! Gives entries of the shared maps to one peer: for a writer that waits, and before a leave.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_state::MemberId;
 use headcount_store::{HandOver, Item, Message, Span, Update};
 use tokio::time::{Instant, sleep};
 
-use crate::store::{ASK_INTERVAL, Store};
+use crate::store::ASK_INTERVAL;
+use crate::store::replica::Replica;
 use crate::transport::meter::Meter;
 
 /// Pages grow by this factor after each page that takes less than [`QUICK_PAGE_TIME`].
@@ -53,34 +55,40 @@ pub(super) struct Receipt {
     pub(super) span: Option<Span>,
 }
 
-impl Store {
+pub(super) struct Transfer {
+    replica: Arc<Replica>,
+    purpose: Purpose,
+    receipt: Receipt,
+}
+
+impl Transfer {
+    pub(super) fn new(replica: &Arc<Replica>, peer: MemberId, purpose: Purpose) -> Transfer {
+        let receipt = Receipt { peer, is_leaving: false, refused: BTreeSet::new(), span: None };
+        Transfer { replica: Arc::clone(replica), purpose, receipt }
+    }
+
     /// `None` if the peer does not reply, or has died or left first.
-    pub(super) async fn transfer(
-        self,
-        peer: MemberId,
-        mut entries: HandOver,
-        purpose: Purpose,
-    ) -> Option<Receipt> {
-        let mut receipt = Receipt { peer, is_leaving: false, refused: BTreeSet::new(), span: None };
-        if entries.unlisted_len() > purpose.listed_max() {
-            let comparison = self.lock().comparison();
-            let reply = self.send(comparison, purpose, &mut receipt).await?;
-            entries.skip_equal(&mut self.lock(), &reply);
+    pub(super) async fn run(mut self, mut entries: HandOver) -> Option<Receipt> {
+        if entries.unlisted_len() > self.purpose.listed_max() {
+            let comparison = self.replica.lock().comparison();
+            let reply = self.send(comparison).await?;
+            entries.skip_equal(&mut self.replica.lock(), &reply);
         }
 
-        let (mut page_bytes, mut reply_to_list) = (purpose.first_page_bytes(), None);
+        let (mut page_bytes, mut reply_to_list) = (self.purpose.first_page_bytes(), None);
         loop {
-            let request = entries.next_page(&self.lock(), reply_to_list.as_ref(), page_bytes);
-            let Some(mut request) = request else { return Some(receipt) };
+            let request =
+                entries.next_page(&self.replica.lock(), reply_to_list.as_ref(), page_bytes);
+            let Some(mut request) = request else { return Some(self.receipt) };
             let carried = BTreeSet::from_iter(request.updates.iter().map(Update::id));
             let is_page = !carried.is_empty();
             HandOver::ask_for_refusals(&mut request);
             let sent = Instant::now();
-            let reply = self.send(request, purpose, &mut receipt).await?;
+            let reply = self.send(request).await?;
 
             let named = reply.held.iter().map(|held| held.item);
             let named = named.filter(|item| matches!(item, Item::Entry(_))).map(Item::id);
-            receipt.refused.extend(named.filter(|id| carried.contains(id)));
+            self.receipt.refused.extend(named.filter(|id| carried.contains(id)));
             if is_page && sent.elapsed() < QUICK_PAGE_TIME {
                 page_bytes = page_bytes.saturating_mul(PAGE_GROWTH);
             }
@@ -88,13 +96,9 @@ impl Store {
         }
     }
 
-    async fn send(
-        &self,
-        request: Message,
-        purpose: Purpose,
-        receipt: &mut Receipt,
-    ) -> Option<Message> {
-        let (shared, link, began) = (&self.inner.shared, &self.inner.link, Instant::now());
+    async fn send(&mut self, request: Message) -> Option<Message> {
+        let Transfer { replica, purpose, receipt } = self;
+        let (shared, link, began) = (&replica.shared, &replica.link, Instant::now());
         let name = || {
             let peer = shared.directory.get(&receipt.peer)?;
             (peer.is_live() && shared.is_running()).then(|| peer.name().clone())
@@ -111,6 +115,6 @@ impl Store {
         };
         receipt.is_leaving |= reply.is_leaving;
         receipt.span = reply.span;
-        (!receipt.is_leaving || purpose == Purpose::Flush).then_some(reply)
+        (!receipt.is_leaving || *purpose == Purpose::Flush).then_some(reply)
     }
 }

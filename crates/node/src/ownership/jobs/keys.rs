@@ -90,7 +90,7 @@ impl MapFeed {
     pub(super) fn new(map: SharedMap) -> MapFeed {
         let store = map.store().clone();
         let synchronized = Box::pin(async move {
-            if !store.synchronized().await {
+            if !store.sync().synchronized().await {
                 std::future::pending().await
             }
         });

@@ -1,6 +1,7 @@
 //! Checks a withheld copy of the maps against the horizons of the peers.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_store::{HandOver, Item, Message, Span};
@@ -8,7 +9,8 @@ use headcount_swim::{Found, Member};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::store::{Store, process};
+use crate::store::first_sync::FirstSync;
+use crate::store::replica::{Replica, process};
 
 /// This many peers are asked.
 const PEERS: usize = 8;
@@ -43,8 +45,8 @@ struct Horizon {
 }
 
 /// `lasted`: how long the earlier checks of this copy have taken.
-pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
-    let is_early = store.status().is_catching_up_with_cluster();
+pub(super) async fn check(store: Arc<Replica>, sync: Arc<FirstSync>, lasted: Duration) -> Verdict {
+    let is_early = sync.status().is_catching_up_with_cluster();
     let saved_ms = store.lock().saved_ms();
     let is_witness = |peer: &Member| store.lock().is_witness(process(peer));
     let mut peers = store.nearest_peers();
@@ -53,7 +55,7 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
     let mut awaited: BTreeSet<_> =
         peers.iter().filter(|it| is_witness(it)).map(Member::id).collect();
     let ask = |peer: Member| {
-        let store = store.clone();
+        let store = Arc::clone(&store);
         async move { Some((ask_with_horizon(&store, &peer, Message::default()).await?, peer)) }
     };
     let mut requests: JoinSet<_> = peers.into_iter().map(ask).collect();
@@ -77,7 +79,7 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
         let since_ms = reply.span.unwrap_or(Span::UNRECORDED).since_ms;
         horizons.push(Horizon { peer, since_ms, before_ms, has_data });
 
-        has_cluster |= has_data && store.found() == Found::RunningCluster;
+        has_cluster |= has_data && sync.found() == Found::RunningCluster;
         let late = if has_cluster { LATE_REPLY_TIME_IN_CLUSTER } else { LATE_REPLY_TIME };
         let end = Instant::now() + late + began.elapsed() * 2;
         deadline = Some(deadline.map_or(end, |deadline| deadline.min(end)));
@@ -108,7 +110,7 @@ pub(super) async fn check(store: Store, lasted: Duration) -> Verdict {
 /// That needs `since < entry <= copy < horizon`. The peer may never have had an entry from before its
 /// span, or one that was written while the copy was not current. And the copy has every deletion from
 /// before its own time.
-async fn outdated(store: &Store, horizon: &Horizon, saved_ms: u64) -> Option<Vec<u64>> {
+async fn outdated(store: &Replica, horizon: &Horizon, saved_ms: u64) -> Option<Vec<u64>> {
     if horizon.before_ms <= saved_ms {
         return Some(Vec::new());
     }
@@ -117,18 +119,18 @@ async fn outdated(store: &Store, horizon: &Horizon, saved_ms: u64) -> Option<Vec
     lacked(store, horizon, entries).await
 }
 
-async fn ask_with_horizon(store: &Store, peer: &Member, request: Message) -> Option<Message> {
+async fn ask_with_horizon(store: &Replica, peer: &Member, request: Message) -> Option<Message> {
     store.ask(peer.id(), Message { horizon_ms: Some(0), ..request }).await
 }
 
 /// The ids of those entries of which a peer has no version.
-async fn lacked(store: &Store, horizon: &Horizon, entries: Option<HandOver>) -> Option<Vec<u64>> {
+async fn lacked(store: &Replica, horizon: &Horizon, entries: Option<HandOver>) -> Option<Vec<u64>> {
     let Horizon { peer, before_ms, .. } = horizon;
     let Some(mut entries) = entries else { return Some(Vec::new()) };
     // A peer that has restarted since its first reply may lack everything.
     let ask = async |request| {
         let reply = ask_with_horizon(store, peer, request).await?;
-        let life = store.inner.shared.member(peer.name().as_str())?.life();
+        let life = store.shared.member(peer.name().as_str())?.life();
         (life.instance == peer.life().instance && reply.horizon_ms >= Some(*before_ms))
             .then_some(reply)
     };

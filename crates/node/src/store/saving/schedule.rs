@@ -1,6 +1,7 @@
 //! Decides when the task touches the maps file, and runs the checks of a withheld copy meanwhile.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use headcount_store::SavedCopy;
@@ -14,7 +15,6 @@ use super::saver::MapSaver;
 use crate::base::task::boxed;
 use crate::base::watch;
 use crate::diagnosis::{Problem, ProblemKind};
-use crate::store::Store;
 use crate::store::status::Status;
 
 /// The pause after a save is this many times as long as the save, within the bounds. A failed save
@@ -42,7 +42,6 @@ pub(super) enum Due {
 }
 
 pub(super) struct Schedule<'a> {
-    store: &'a Store,
     saving: &'a Saving,
     changed: watch::Receiver<bool>,
     next_save: Instant,
@@ -58,12 +57,11 @@ pub(super) struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
-    pub(super) fn new(store: &'a Store, saving: &'a Saving) -> Schedule<'a> {
+    pub(super) fn new(saving: &'a Saving) -> Schedule<'a> {
         let now = Instant::now();
         Schedule {
-            store,
             saving,
-            changed: store.inner.changed.subscribe(),
+            changed: saving.store.changed.subscribe(),
             next_save: now,
             next_look: now + LOOK_INTERVAL,
             has_failed: false,
@@ -80,9 +78,9 @@ impl<'a> Schedule<'a> {
             if *self.changed.borrow_and_update() {
                 return Due::LastSave;
             }
-            let status = self.store.status();
+            let status = self.saving.sync.status();
             let now = Instant::now();
-            let decision_at = restore::next_deadline(self.store);
+            let decision_at = restore::next_deadline(&self.saving.store);
             // A verdict holds even if its peer has gone since.
             if let Some(due) =
                 self.checks.try_join_next().and_then(|it| self.end_check(it, &status))
@@ -123,7 +121,7 @@ impl<'a> Schedule<'a> {
                 }
                 () = self.saving.wake.notified() => {}
                 () = changed => {}
-                _ = self.store.wait_until(|it| *it != status), if follows_status => {}
+                _ = self.saving.sync.wait_until(|it| *it != status), if follows_status => {}
                 () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
             }
         }
@@ -132,8 +130,8 @@ impl<'a> Schedule<'a> {
     /// Starts a check as soon as one is due. Call it during a save, which may last for the whole
     /// catch-up. Never returns.
     pub(super) async fn check_meanwhile(&mut self) -> Infallible {
-        if self.store.saved_copy() != SavedCopy::Released {
-            let status = self.store.wait_until(|it| self.can_check(it)).await;
+        if self.saving.store.saved_copy() != SavedCopy::Released {
+            let status = self.saving.sync.wait_until(|it| self.can_check(it)).await;
             self.start_check(&status);
         }
         std::future::pending().await
@@ -148,12 +146,12 @@ impl<'a> Schedule<'a> {
         if self.can_check(status) && self.checks.is_empty() {
             let lasted = self.checking_since.map(|since| since.elapsed());
             self.checking_since.get_or_insert_with(Instant::now);
-            let store = self.store.clone();
+            let (store, sync) = (Arc::clone(&self.saving.store), Arc::clone(&self.saving.sync));
             self.checks.spawn(boxed(async move {
                 if let Some(lasted) = lasted {
                     sleep((lasted / 4).clamp(CHECK_PAUSE_MIN, CHECK_PAUSE_MAX)).await;
                 }
-                check(store, lasted.unwrap_or_default()).await
+                check(store, sync, lasted.unwrap_or_default()).await
             }));
         }
     }
@@ -173,10 +171,10 @@ impl<'a> Schedule<'a> {
     }
 
     fn due(&self, saver: &MapSaver, status: &Status, now: Instant) -> Option<Due> {
-        let Schedule { store, saving, .. } = *self;
+        let (saving, store) = (self.saving, &self.saving.store);
         let unchecked =
             || restore::decide_unchecked(store, status, saver.had_peers, self.is_unanswered);
-        let action = saver.decision(store, saving).or_else(unchecked);
+        let action = saver.decision(saving).or_else(unchecked);
         if let Some(action) = action.filter(|_| status.is_running) {
             return Some(Due::Restore(action));
         }
@@ -186,7 +184,7 @@ impl<'a> Schedule<'a> {
         if now < self.next_save {
             return None;
         }
-        if self.has_failed || saver.has_work(store) || saver.is_outdated(store, saving) {
+        if self.has_failed || saver.has_work(saving) || saver.is_outdated(saving) {
             return Some(Due::Save);
         }
         (saver.watches_files() && now >= self.next_look).then_some(Due::Look)
@@ -206,7 +204,7 @@ impl<'a> Schedule<'a> {
     /// The problem of a copy that no live peer checks.
     pub(super) fn problem(&self) -> Option<Problem> {
         let is_late = self.checking_since.is_some_and(|since| since.elapsed() >= CHECKS_LATE_AFTER);
-        (is_late && self.is_unanswered && !self.store.status().is_released()).then(|| {
+        (is_late && self.is_unanswered && !self.saving.sync.status().is_released()).then(|| {
             let message = "no peer has checked its saved maps, so it sends none of their entries";
             ProblemKind::KeysDiffer.public(message, "check that it reaches its peers over TCP")
         })

@@ -80,9 +80,10 @@ impl Node {
     /// 3. It delivers its keys and [messages](Store::publish) to all live members, and the entries of
     ///    shared maps to eight, for up to 1.5 s. It also waits for a peer to confirm the last
     ///    [`Node::evict`] or similar change.
-    /// 4. If no peer that stays has all entries by then, it hands them to one that answers, until 3 s
-    ///    before the deadline. A serving node is [not serving](Serving::NotServing) from then on. Saved
-    ///    maps that no peer has checked yet are handed over after that check.
+    /// 4. If no peer that stays has all entries by then, it hands them to one that answers. It leaves
+    ///    only 0.5 to 1.5 s of the deadline for the next step. A serving node is
+    ///    [not serving](Serving::NotServing) from then on. Saved maps that no peer has checked yet are
+    ///    handed over after that check.
     /// 5. It announces the departure, and waits until enough peers have acknowledged.
     /// 6. It waits until all handlers have finished and 250 ms have passed without a new service
     ///    call. A node that has never received a call skips this step. Steps 2 and 6 together wait
@@ -90,7 +91,7 @@ impl Node {
     ///
     /// A healthy leave takes a few round trips. Silent peers get 3 s in all, or one detection time
     /// more to confirm a message. Only a slow peer that answers gets more. So **pass a long deadline**,
-    /// such as an agent's 33 s, but a shorter one than your supervisor allows: Docker kills after 10 s.
+    /// such as the 33 s of agents, but a shorter one than your supervisor allows: Docker kills after 10 s.
     /// Pass at least four times your slowest handler's time. The method does not wait for the calls that
     /// your own tasks make.
     ///
@@ -180,19 +181,19 @@ impl Node {
     /// Also returns how much of the `patience` this has used up.
     async fn deliver_writes(&self, patience: Duration, time_left: Duration) -> (Outcome, Duration) {
         let (store, began, began_at) = (self.store(), Instant::now(), self.now());
-        let spare_time = time_left.saturating_sub(patience);
-        let may_go_on = !spare_time.is_zero() && store.is_member();
-        let mut calls = if may_go_on { store.call_nearest_peers() } else { JoinSet::new() };
         let time = (patience / 2).min(time_left / 3 * 2);
+        let usable_time = time_left.saturating_sub(self.announcement_time(time_left));
+        let may_go_on = usable_time > time && store.is_member();
+        let mut calls = if may_go_on { store.call_nearest_peers() } else { JoinSet::new() };
         let (mut flushed, mut is_saved, _) =
             tokio::join!(store.flush(time), self.save_within(time), self.share_change(time));
         let (mut waited, flush_end) = (began.elapsed(), Instant::now());
-        let spare_time_left = || spare_time.saturating_sub(flush_end.elapsed());
+        let spare_time_left = || usable_time.saturating_sub(began.elapsed());
         let mut messages_since = flush_end;
 
         if may_go_on && flushed.maps != Holder::Staying {
             let time = patience.saturating_sub(STEP_TIME_MIN + waited);
-            let mut answer = timeout(time.min(spare_time), next_answer(&mut calls)).await;
+            let mut answer = timeout(time.min(spare_time_left()), next_answer(&mut calls)).await;
             let silent_for = began.elapsed();
             // A call takes three round trips, so a distant peer has not answered yet.
             if answer.is_err() && store.has_heard_host_since(began_at) {
@@ -217,6 +218,16 @@ impl Node {
             is_saved = self.save_within(spare_time_left()).await;
         }
         (Outcome { flushed, is_saved, is_stranded: false }, waited)
+    }
+
+    /// What the announcement needs of the deadline: two round trips, and more after a long transfer, which
+    /// fills the queue of a slow link.
+    fn announcement_time(&self, time_left: Duration) -> Duration {
+        let reading = self.inner.shared.read();
+        let round_trips = reading.samples.contacts.iter().filter_map(|(_, it)| it.round_trip);
+        (round_trips.max().unwrap_or_default() * 2)
+            .max(time_left / 6)
+            .clamp(STEP_TIME_MIN, PATIENCE / 2)
     }
 
     /// False if this node saves no maps.

@@ -63,6 +63,17 @@ async fn a_leaver_hands_over_what_others_wrote_or_says_that_it_could_not() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deadline_of_three_seconds_is_used_for_the_hand_over() {
+    let cluster = Cluster::start(2).await;
+    limit_rate(&cluster, &["n0", "n1"]);
+    fill(cluster.node("n0"), 550, 64 << 10);
+    let start = Instant::now();
+    let leave = cluster.node("n0").leave(3 * SECOND).await;
+    assert!(leave.writes_delivered && leave.complete, "{leave:?}");
+    assert!(start.elapsed() > SECOND * 3 / 2, "the link is that slow: {:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leaver_does_not_list_the_entries_that_its_peer_has() {
     let cluster = Cluster::start(2).await;
     fill(cluster.node("n0"), 20_000, 1);

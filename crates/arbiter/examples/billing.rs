@@ -85,7 +85,7 @@ pub(crate) async fn run_billing<F: Future<Output = Outcome>>(
 ) -> Result<(), ArbiterError> {
     let result = lead(elections.group("billing"), job, stop).await;
     elections.hand_over().await; // Among three voters, this avoids a Raft election.
-    node.leave(Duration::from_secs(3)).await;
+    node.leave(Duration::from_secs(33)).await;
     node.shutdown().await;
     result
 }

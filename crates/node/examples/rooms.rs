@@ -255,7 +255,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tokio::join!(rooms.drain(), sleep(Duration::from_secs(1)));
     drop(close);
     _ = timeout(CALL_TIME, server).await;
-    node.leave(Duration::from_secs(3)).await;
+    node.leave(Duration::from_secs(33)).await;
     node.shutdown().await;
     result
 }

@@ -185,7 +185,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if tokio::time::timeout(STOP_TIME, server).await.is_err() {
         tracing::info!("some requests have not finished in time");
     }
-    node.leave(STOP_TIME).await;
+    node.leave(Duration::from_secs(33)).await;
     node.shutdown().await;
     Ok(())
 }

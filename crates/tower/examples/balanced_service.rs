@@ -56,7 +56,7 @@ async fn main() -> Result<(), BoxError> {
     first.set_serving(Serving::Draining).await?;
     println!("replica-1 drains: {:?}", count_answers(&mut balancer, rate).await?);
 
-    first.leave(Duration::from_secs(3)).await;
+    first.leave(Duration::from_secs(33)).await;
     first.shutdown().await;
     println!("replica-1 left:   {:?}", count_answers(&mut balancer, rate).await?);
     Ok(())

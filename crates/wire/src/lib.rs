@@ -45,6 +45,7 @@ mod error;
 mod facts;
 mod header;
 mod heartbeat;
+pub mod keys;
 mod operation;
 mod parameters;
 mod pool;
@@ -97,7 +98,7 @@ use std::time::Duration;
 use headcount_state::ProtocolRange;
 
 /// The protocol versions that this build supports.
-pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 2, max: 2 };
+pub const PROTOCOL: ProtocolRange = ProtocolRange { min: 2, max: 3 };
 
 /// A duration as the messages carry it. Saturates.
 fn whole_millis(duration: Duration) -> u32 {

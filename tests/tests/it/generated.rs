@@ -20,7 +20,7 @@ fn generated_code_matches_the_proto_files() {
 }
 
 fn generate(proto: &Path) -> String {
-    let files: Vec<PathBuf> = ["table", "datagram", "stream", "store", "request"]
+    let files: Vec<PathBuf> = ["table", "datagram", "stream", "store", "request", "keys"]
         .map(|name| proto.join(format!("headcount/v1/{name}.proto")))
         .into();
     let descriptors = protox::compile(files, [proto]).unwrap();
@@ -29,7 +29,7 @@ fn generate(proto: &Path) -> String {
     fs::create_dir_all(&out).unwrap();
     prost_build::Config::new()
         .btree_map(["."])
-        .bytes(["CallRequest.body"])
+        .bytes(["CallRequest.body", "MovedValue.value", "OwnerCall.body"])
         .out_dir(&out)
         .compile_fds(descriptors)
         .unwrap();

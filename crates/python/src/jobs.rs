@@ -4,11 +4,12 @@
 //! its end, and Python cancels the task when the future is dropped.
 
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
 use headcount::Node;
+use headcount::internal::JobInternals;
 use headcount::ownership::{self, OwnershipChanges};
 use pyo3::prelude::*;
 use tokio::sync::mpsc;
@@ -63,7 +64,8 @@ pub(crate) fn run(
 
 async fn stand_in(job: ownership::Job, starts: mpsc::Sender<Start>) -> Outcome {
     let (outcome, mut reported) = mpsc::channel(1);
-    starts.send(Start { job, outcome }).await.map_err(|_| ABANDONED)?;
+    let hold = Mutex::new(Some(job.hold_key()));
+    starts.send(Start { job, outcome, hold }).await.map_err(|_| ABANDONED)?;
     reported.recv().await.ok_or(ABANDONED)?
 }
 
@@ -105,6 +107,8 @@ struct Start {
     job: ownership::Job,
     /// Closed when the runner's future is gone.
     outcome: mpsc::Sender<Outcome>,
+    /// Keeps the key's next owner waiting, because a cancelled task may run on.
+    hold: Mutex<Option<Box<dyn Send + Sync>>>,
 }
 
 #[pymethods]
@@ -132,10 +136,11 @@ impl Job {
         Ok(Source::stream(stream::once(async move { outcome.closed().await })))
     }
 
-    /// Reports the end of the task. Does nothing if the job is dropped, or in a forked child.
+    /// Reports the end of the task. Does nothing in a forked child.
     fn report(&self, failure: Option<String>) {
         if let Ok(start) = self.0.get() {
             let _ = start.outcome.try_send(failure.map_or(Ok(()), Err));
+            start.hold.lock().unwrap_or_else(PoisonError::into_inner).take();
         }
     }
 }

@@ -62,6 +62,10 @@ crates/node/src/store/saving
     file
     room
 
+crates/node/src/ownership/rounds
+    answers questions
+    peer permit
+
 crates/node/src/diagnosis
     watchers
     rules

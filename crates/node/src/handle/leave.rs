@@ -1,5 +1,7 @@
 //! The graceful leave of a node.
 
+use std::any::Any;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -48,6 +50,25 @@ pub struct Leave {
     /// time or has refused an entry, this node was no member or [in doubt](Node::doubt) without a
     /// peer, the application wrote keys during the leave, or nobody stays or saves the maps.
     pub writes_delivered: bool,
+    /// Whether all values of [named maps](crate::ownership::OwnershipChanges::into_named_map) have reached
+    /// their new owners since this node last served. If false, the node has logged a warning.
+    pub values_moved: bool,
+}
+
+/// The owned maps and job runners of a node.
+pub(crate) trait HoldsKeys: Any + std::fmt::Debug + Send + Sync {
+    fn has_had_holdings(&self) -> bool;
+
+    /// Waits for the jobs and the unnamed maps, whose last writes the leave must deliver.
+    fn end_work(&self, time: Duration) -> BoxedCall<'_, ()>;
+
+    /// Waits until the next owners have the values of the named maps, and for up to `writes_time` until they
+    /// have this node's writes. Returns whether all values have moved.
+    fn hand_over(
+        self: Arc<Self>,
+        writes_time: Duration,
+        time: Duration,
+    ) -> BoxedCall<'static, bool>;
 }
 
 /// Where a leave has brought the node's writes.
@@ -73,13 +94,15 @@ impl Node {
     /// this method within a tokio runtime. It takes these steps:
     ///
     /// 1. A node that has entries or messages, but knows no other host, tries its seeds for up to
-    ///    1.5 s.
+    ///    1.5 s. A node with [jobs](crate::ownership::Jobs) or an [owned map](crate::ownership::OwnedMap) then
+    ///    stops serving, so its keys move. The jobs get their grace, within a third of the deadline.
     /// 2. It waits for running [service handlers](Node::serve), for at most a quarter of the deadline.
     ///    After a drain, it also waits for 250 ms without a new call. **Then writes to
     ///    [shared maps](Store::map) fail**, also if the leave is cancelled.
     /// 3. It delivers its keys and [messages](Store::publish) to all live members, and the entries of
     ///    shared maps to eight, for up to 1.5 s. It also waits for a peer to confirm the last
-    ///    [`Node::evict`] or similar change.
+    ///    [`Node::evict`] or similar change. Meanwhile, the values of named maps move to their new owners,
+    ///    for as long as that takes.
     /// 4. If no peer that stays has all entries by then, it hands them to one that answers. It leaves
     ///    only 0.5 to 1.5 s of the deadline for the next step. A serving node is
     ///    [not serving](Serving::NotServing) from then on. Saved maps that no peer has checked yet are
@@ -127,6 +150,12 @@ impl Node {
         let _ = timeout(patience / 2, self.find_host()).await;
         let members = members_at_stop.get().cloned().unwrap_or_else(|| self.members());
 
+        let holders = self.key_holders().get().filter(|holders| holders.has_had_holdings());
+        if let Some(holders) = holders {
+            let _ = timeout(patience / 3, self.stop_taking_work()).await;
+            holders.end_work((deadline / 3).saturating_sub(start.elapsed())).await;
+        }
+
         // Before the flush, because peers ignore what a handler writes after the departure.
         let (calls, handlers_began) = (&requester.calls.running, Instant::now());
         let handlers = async {
@@ -135,12 +164,27 @@ impl Node {
             }
             calls.finished().await
         };
-        let _ = timeout(requester.handler_time().min(deadline / 4), handlers).await;
+        let _ =
+            timeout(requester.handler_time().min(deadline / 4).min(time_left()), handlers).await;
         let handlers_took = handlers_began.elapsed();
         store.close_maps();
 
         let writes = store.last_writes();
-        let (mut outcome, waited) = self.deliver_writes(patience, time_left()).await;
+        let moving = async {
+            let Some(holders) = holders else { return true };
+            let time = time_left().saturating_sub(self.announcement_time(time_left()));
+            Arc::clone(holders).hand_over(time.min(patience / 2), time).await
+        };
+        let ((mut outcome, waited), values_moved) =
+            tokio::join!(self.deliver_writes(patience, time_left()), moving);
+        if !values_moved {
+            // Not a `Problem`: the node is about to stop.
+            tracing::event!(
+                tracing::Level::WARN,
+                "not all values of the named maps have reached a new owner, so some are lost; keep another \
+                 member serving, and allow more time for the leave"
+            );
+        }
         let is_in_doubt = shared.doubt().is_some();
 
         let announcing = Instant::now();
@@ -160,7 +204,12 @@ impl Node {
 
         outcome.flushed.keys &= store.last_writes() == writes;
         outcome.is_stranded = is_in_doubt && (writes.message > 0 || writes.maps > 0);
-        Leave { acknowledged, complete, writes_delivered: self.report_losses(outcome) }
+        Leave {
+            acknowledged,
+            complete,
+            writes_delivered: self.report_losses(outcome),
+            values_moved,
+        }
     }
 
     /// Waits until this node knows another host, if it has something to hand over and may find one.
@@ -230,6 +279,14 @@ impl Node {
             .clamp(STEP_TIME_MIN, PATIENCE / 2)
     }
 
+    async fn stop_taking_work(&self) {
+        // Not `Draining`, with which `watch` would drop the only backend.
+        if self.own().is_some_and(|own| own.serving() == Serving::Serving) {
+            // Fails only if this node is no member any more.
+            let _ = self.set_serving(Serving::NotServing).await;
+        }
+    }
+
     /// False if this node saves no maps.
     async fn save_within(&self, time: Duration) -> bool {
         let Some(saving) = self.store().saving() else { return false };
@@ -248,11 +305,7 @@ impl Node {
         let (store, began) = (self.store(), Instant::now());
         tracing::info!("this node hands its shared maps to a peer, for up to {}s", time.as_secs());
         let hand_over = async {
-            // Not `Draining`, with which `watch` would drop the only backend.
-            if self.own().is_some_and(|own| own.serving() == Serving::Serving) {
-                // Fails only if this node is no member any more.
-                let _ = self.set_serving(Serving::NotServing).await;
-            }
+            self.stop_taking_work().await;
             store.await_check().await;
             let answered = std::iter::from_fn(|| calls.try_join_next()).flatten().flatten();
             for peer in std::iter::once(first).chain(answered) {

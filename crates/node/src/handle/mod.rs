@@ -5,7 +5,7 @@ mod calls;
 pub(crate) mod catching_up;
 pub(crate) mod changes;
 pub(crate) mod group_calls;
-mod leave;
+pub(crate) mod leave;
 mod stopping;
 mod watch;
 
@@ -114,6 +114,8 @@ pub(crate) struct Inner {
     pub(crate) voters: VotersView,
     pub(crate) voter_progress: catching_up::Progress,
     pub(crate) agent_progress: catching_up::Progress,
+    /// Set by the first [`Node::watch_ownership`].
+    pub(crate) key_holders: std::sync::OnceLock<Arc<dyn leave::HoldsKeys>>,
     /// See [`Node::note_stop_signal`].
     pub(crate) members_at_stop: std::sync::OnceLock<Members>,
     pub(crate) has_stop_signal: std::sync::atomic::AtomicBool,
@@ -579,12 +581,22 @@ impl Node {
         &self.inner.runtime
     }
 
-    pub(crate) fn requester(&self) -> &Requester {
+    pub(crate) fn requester(&self) -> &Arc<Requester> {
         &self.inner.requester
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
         &self.inner.shared
+    }
+
+    pub(crate) fn key_holders(&self) -> &std::sync::OnceLock<Arc<dyn leave::HoldsKeys>> {
+        &self.inner.key_holders
+    }
+
+    pub(crate) fn expect_keys(&self) {
+        self.inner.shared.expects_keys.store(true, std::sync::atomic::Ordering::Release);
+        // Only wakes the driver, which a full queue does too.
+        let _ = self.inner.commands.try_send(Command::Barrier(oneshot::channel().0));
     }
 
     pub(crate) fn services(&self) -> &Services {

@@ -17,19 +17,22 @@
 //! # }
 //! ```
 
+mod exchange;
+mod history;
+mod holder;
 mod jobs;
 mod losses;
 mod own_keys;
 mod owned_map;
 mod readiness;
-mod takeover;
+mod rounds;
 mod term;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
@@ -162,6 +165,10 @@ pub(crate) fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<>
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         (mixed ^ (mixed >> 31), id)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A change in the assignment of keys to members. See [`Node::watch_assignment`].

@@ -3,6 +3,7 @@
 pub(crate) mod command;
 pub(crate) mod contact;
 pub(crate) mod contacts;
+pub(crate) mod drops;
 pub(crate) mod events;
 pub(crate) mod key_holders;
 pub(crate) mod lapses;
@@ -26,6 +27,7 @@ use tokio::sync::Notify;
 use tokio::sync::broadcast::{self, WeakSender};
 use tokio::time::Instant;
 
+use self::drops::DropCounts;
 use self::key_holders::{KeyHolders, SortedMembers};
 use self::reading::Reading;
 use self::saves::Saves;
@@ -63,6 +65,9 @@ pub(crate) struct Shared {
     pub(crate) wall: WallClock,
     pub(crate) problems: ReportedProblems,
     pub(crate) jobs: Arc<JobCounts>,
+    pub(crate) dropped_values: DropCounts,
+    /// Whether the application has called `watch_ownership`.
+    pub(crate) expects_keys: AtomicBool,
     /// Notified when the directory shows that a member has failed.
     pub(crate) verdicts: Notify,
     /// The node is frozen while this channel has a receiver.
@@ -122,6 +127,8 @@ impl Shared {
             frozen: tokio::sync::watch::Sender::new(()),
             problems,
             jobs: Arc::default(),
+            dropped_values: DropCounts::default(),
+            expects_keys: AtomicBool::new(false),
             wall,
             key_holders: Mutex::default(),
             events: events.downgrade(),

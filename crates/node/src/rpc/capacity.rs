@@ -16,6 +16,9 @@ use crate::diagnosis::{ProblemKind, RecurringFault, ReportedProblems};
 /// The name of the voters' service, in the agent and in all examples of every release.
 const VOTER_SERVICE: &str = "arbiter";
 
+/// The service at which a member asks a peer to release sharded keys.
+pub(crate) const KEYS_SERVICE: &str = "(headcount keys)";
+
 /// An application call takes one slot per this many bytes of its body, so that the slots also bound
 /// memory.
 const SLOT_BYTES: usize = 256 << 10;
@@ -30,11 +33,17 @@ pub(crate) enum Class {
     /// Store requests, and incoming calls from other voters. Candidates' calls depend on the calls
     /// between voters, so the two must not compete for slots.
     Internal,
+    /// Questions about sharded keys. They come in bursts, wait in turn, and are no overload.
+    Keys,
 }
 
 impl Class {
     pub(crate) fn of_service(service: &str) -> Class {
-        if service == VOTER_SERVICE { Class::Leases } else { Class::Application }
+        match service {
+            VOTER_SERVICE => Class::Leases,
+            KEYS_SERVICE => Class::Keys,
+            _ => Class::Application,
+        }
     }
 
     /// The limit on requests in flight in each direction, excluding the extra slots for nested
@@ -44,6 +53,7 @@ impl Class {
             Class::Application => 192,
             Class::Leases => 144,
             Class::Internal => 48,
+            Class::Keys => 32,
         }
     }
 
@@ -63,17 +73,18 @@ impl Class {
             Class::Application => 128,
             Class::Leases => 64,
             Class::Internal => 32,
+            Class::Keys => 0,
         }
     }
 }
 
 /// A value for each class.
 #[derive(Debug)]
-pub(crate) struct PerClass<T>([T; 3]);
+pub(crate) struct PerClass<T>([T; 4]);
 
 impl<T> PerClass<T> {
     pub(crate) fn new(value: impl FnMut(Class) -> T) -> PerClass<T> {
-        PerClass([Class::Application, Class::Leases, Class::Internal].map(value))
+        PerClass([Class::Application, Class::Leases, Class::Internal, Class::Keys].map(value))
     }
 
     pub(crate) fn get_mut(&mut self, class: Class) -> &mut T {
@@ -128,6 +139,9 @@ impl Overload {
 
     /// Reports that an outgoing request has waited too long for capacity.
     pub(crate) fn waits_long(&self, member: &str, service: &str) {
+        if service == KEYS_SERVICE {
+            return;
+        }
         self.sending.lock().unwrap_or_else(PoisonError::into_inner).report(|| {
             let message = format!("calls to its service {service} find no room");
             let remedy = "make fewer calls at once, or find out why they take long";
@@ -157,6 +171,9 @@ impl Overload {
     /// request was not read.
     pub(crate) fn refused(&self, service: Option<&str>) {
         self.refused.fetch_add(1, Ordering::Relaxed);
+        if service == Some(KEYS_SERVICE) {
+            return;
+        }
         let mut fault = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
         fault.occurred(Default::default(), || {
             let (message, remedy) = match service {

@@ -26,7 +26,7 @@ pub(super) enum Purpose {
     Write,
     /// The first step of a leave, which is too brief for small pages.
     Flush,
-    /// The last step of a leave, on a slow link.
+    /// The last step of a leave, on a slow link, or a transfer to the next owner of sharded keys.
     LongHandOver,
 }
 

@@ -8,18 +8,28 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use example::Rooms;
+use headcount::ownership::OwnedMap;
 use headcount::testing::Cluster;
+use headcount::{CallError, Serving};
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
 const ROOMS: usize = 30;
 
+type Rooms = OwnedMap<u64>;
+
 async fn start(cluster: &mut Cluster, name: &str) -> Rooms {
-    let rooms = Rooms::new(&cluster.add(name, Rooms::configure).await);
-    rooms.serve().await.expect("it runs");
+    let node = cluster.add(name, |it| it.tag("role", "worker").serving(Serving::Starting)).await;
+    let rooms = example::rooms(&node);
+    node.ready_with_data().await.expect("it runs");
+    node.set_serving(Serving::Serving).await.expect("it runs");
     rooms
+}
+
+async fn count(rooms: &Rooms, room: usize, method: &'static str) -> Result<u64, CallError> {
+    let answer = rooms.call(&room.to_string(), method, SECOND * 20).await?;
+    Ok(String::from_utf8_lossy(&answer).trim().parse().expect("a number"))
 }
 
 async fn start_all() -> (Cluster, BTreeMap<&'static str, Rooms>) {
@@ -31,10 +41,14 @@ async fn start_all() -> (Cluster, BTreeMap<&'static str, Rooms>) {
     (cluster, members)
 }
 
-async fn add_to_all(rooms: &Rooms, added: u64) -> Vec<u64> {
+async fn add_to_all(rooms: &Rooms, added: u8) -> Vec<u64> {
     let mut counts = Vec::new();
     for room in 0..ROOMS {
-        counts.push(rooms.count(&room.to_string(), added).await.expect("no request fails"));
+        counts.push(
+            count(rooms, room, if added == 0 { "GET" } else { "POST" })
+                .await
+                .expect("no request fails"),
+        );
     }
     counts
 }
@@ -50,9 +64,10 @@ async fn a_deploy_under_load_fails_no_request_and_loses_no_message() {
         let is_done = std::cell::Cell::new(false);
         let deploy = async {
             for name in MEMBERS {
-                let rooms = members.lock().unwrap().remove(name).unwrap();
-                tokio::join!(rooms.drain(), sleep(SECOND * 3));
-                cluster.node(name).leave(SECOND * 3).await;
+                members.lock().unwrap().remove(name);
+                cluster.node(name).set_serving(Serving::Draining).await.unwrap();
+                sleep(SECOND).await;
+                assert!(cluster.node(name).leave(SECOND * 33).await.values_moved);
                 cluster.kill(name).await;
                 let rooms = start(&mut cluster, name).await;
                 members.lock().unwrap().insert(name, rooms);
@@ -65,7 +80,7 @@ async fn a_deploy_under_load_fails_no_request_and_loses_no_message() {
                 let rooms =
                     members.lock().unwrap().values().cycle().nth(turn % 7).cloned().unwrap();
                 counts[turn % 5] += 1;
-                let count = rooms.count(&(first + turn % 5).to_string(), 1).await;
+                let count = count(&rooms, first + turn % 5, "POST").await;
                 assert_eq!(count.expect("no request fails"), counts[turn % 5], "{delay_ms} ms");
                 sleep(SECOND / 200).await;
             }
@@ -82,16 +97,17 @@ async fn a_drain_keeps_the_counts_although_the_successors_cannot_reach_each_othe
     let (cluster, members) = start_all().await;
     add_to_all(&members["a"], 1).await;
     cluster.cut(["b"], ["c"]);
-    members["a"].drain().await;
+    assert!(cluster.node("a").leave(SECOND * 3).await.values_moved);
     cluster.heal();
-    cluster.node("a").leave(SECOND * 3).await;
     assert_eq!(add_to_all(&members["b"], 0).await, [1; ROOMS]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_count_from_before_a_stall_returns() {
     let (mut cluster, members) = start_all().await;
-    add_to_all(&members["a"], 100).await;
+    for _ in 0..100 {
+        add_to_all(&members["a"], 1).await;
+    }
     cluster.freeze("c").await;
     sleep(SECOND * 10).await;
     let during = add_to_all(&members["a"], 1).await;
@@ -100,6 +116,28 @@ async fn no_count_from_before_a_stall_returns() {
     for _ in 0..30 {
         sleep(SECOND / 2).await;
         let counts = add_to_all(&members["a"], 0).await;
-        assert!(counts.iter().zip(&during).all(|pair| pair.0 == pair.1 || pair == (&0, &1)));
+        assert_eq!(counts, during);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_or_a_stall_of_one_of_two_members_keeps_every_count() {
+    for seconds in [1, 3, 8, 20] {
+        let (mut cluster, members) = start_all().await;
+        add_to_all(&members["a"], 1).await;
+        cluster.cut(MEMBERS, MEMBERS);
+        sleep(SECOND * seconds).await;
+        cluster.heal();
+        sleep(SECOND * 15).await;
+        assert_eq!(add_to_all(&members["a"], 0).await, [1; ROOMS], "an outage of {seconds} s");
+
+        assert!(cluster.node("c").leave(SECOND * 33).await.values_moved);
+        cluster.kill("c").await;
+        sleep(SECOND * 15).await;
+        cluster.freeze("b").await;
+        sleep(SECOND * seconds).await;
+        cluster.thaw("b");
+        sleep(SECOND * 5).await;
+        assert_eq!(add_to_all(&members["a"], 0).await, [1; ROOMS], "a stall of {seconds} s");
     }
 }

@@ -100,6 +100,11 @@ async fn cause(wrong: Wrong, world: &Rc<World>) {
                 _ = owned.get_or_load(key, || ready(Ok::<_, Infallible>(old))).await;
             }
         }
+        TwoHolders => {
+            let changes = node.watch_ownership(|it| it.name() == "n0");
+            let moves = first.moves.as_ref().expect("a map");
+            moves.side_map.replace(changes.into_map());
+        }
         NoDoubtBehindCut => {
             world.add_fault((between(&[0], &[1, 2]), CUT));
             world.simulation.set_links([].into());
@@ -148,9 +153,24 @@ fn each_oracle_has_a_control_that_fails() {
     ];
     let promises =
         [Broken, Stream, Keys, Messages, Calls, Leave, ConfirmedWithoutCopy, CompleteWithoutData];
-    let keys = [JobInDoubt, JobRunsTwice, KeyWithoutJob, ValueDropped, StaleValue];
+    let keys = [JobInDoubt, JobRunsTwice, KeyWithoutJob, TwoHolders, ValueDropped, StaleValue];
     let doubts = [NoDoubtBehindCut, DoubtInContact, DoubtOfSurvivor];
     let mut unnoticed = [&data[..], &promises, &keys, &doubts].concat();
     unnoticed.retain(|wrong| !found(*wrong).contains(wrong));
     assert_eq!(unnoticed, []);
+}
+
+#[test]
+fn a_count_that_is_lost_or_old_is_found() {
+    for (wrong, value) in [(ValueDropped, 0), (StaleValue, 1)] {
+        let setup = Setup { has_owned_map: true, ..Setup::plain(1, Detector::Observers) };
+        let history = async |world: &Rc<World>| {
+            world.settle().await;
+            sleep(SECOND).await;
+            let counts = world.running()[0].moves.as_ref().expect("a map").counts.clone();
+            counts.retain(|_, count| std::mem::replace(count, value) > 0).await;
+            sleep(SECOND).await;
+        };
+        assert!(World::run_settled(1, setup, history).found.contains(&wrong));
+    }
 }

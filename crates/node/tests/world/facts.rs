@@ -89,6 +89,7 @@ pub(crate) async fn evict(
     let (name, time) = (member.node.name(), random.pick(&[5 * SECOND, doubts::BAN]));
     world.note(format!("{operator} evicts {member} for {time:?}"));
     world.is_calm.set(false);
+    world.moves.borrow_mut().excuse();
     clear_missing(world, name);
     doubts::evicted(world, member.host, time);
     if operator.node.evict(name, time, "").await.is_ok() {

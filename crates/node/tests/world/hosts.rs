@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::ledger::Holdings;
 use crate::setup::Seeds;
 use crate::world::{World, ensure};
-use crate::{SECOND, calls, doubts, facts, jobs, keys, maps, members, messages, owned};
+use crate::{SECOND, calls, doubts, facts, jobs, keys, maps, members, messages, moves, owned};
 
 const PORT: u16 = 7_946;
 const DNS_NAME: &str = "world.test";
@@ -77,6 +77,7 @@ pub(crate) struct Process {
     pub(crate) maps: RefCell<maps::State>,
     pub(crate) members: RefCell<members::State>,
     pub(crate) messages: RefCell<messages::State>,
+    pub(crate) moves: Option<moves::State>,
     pub(crate) owned: Option<RefCell<owned::State>>,
 }
 
@@ -199,6 +200,7 @@ impl World {
             maps: RefCell::new(maps::State::new(&node)),
             members: RefCell::new(members::State::new(&node)),
             messages: RefCell::new(messages::State::new(&node)),
+            moves: moves::State::new(self, &node),
             owned: owned::State::new(self, &node).map(RefCell::new),
             node,
         });
@@ -275,6 +277,7 @@ impl World {
         }
 
         self.note(format!("{process} has left: {leave:?}"));
+        moves::check_leave(self, process, leave, began);
         if leave.writes_delivered {
             maps::check_hand_over(self, process, &shown, began);
         }

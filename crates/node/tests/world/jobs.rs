@@ -21,7 +21,7 @@ use crate::setup::{Random, Seeds};
 use crate::world::{World, ensure};
 use crate::wrong::Wrong;
 
-/// While news spreads in a calm cluster, a key may have two jobs for this long.
+/// Members that have not met yet may run a job twice for this long.
 const OVERLAP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -46,6 +46,8 @@ struct Runs {
     more_keys: usize,
     /// A process whose job took a step in doubt, or without a required quorum.
     wrong_step: Option<usize>,
+    /// A key whose job has started beside another since the last check.
+    overlap: Option<String>,
 }
 
 #[derive(Clone, Default)]
@@ -77,6 +79,9 @@ impl Journal {
             process,
             began: Instant::now(),
         };
+        if self.runs().running.values().any(|other| other.key == run.key) {
+            self.runs().overlap = Some(run.key.clone());
+        }
         let number = self.runs().begun;
         self.runs().begun += 1;
         self.runs().running.insert(number, run);
@@ -164,6 +169,9 @@ pub(crate) fn act(world: &World, process: &Process, random: &mut Random) {
 }
 
 pub(crate) fn check(world: &World) {
+    let is_strict = world.moves.borrow().is_strict(world, world.setup.jobs == Some(Mode::Quorum));
+    let overlap = world.jobs.runs().overlap.take().filter(|_| is_strict);
+    ensure!(world, JobRunsTwice, overlap.is_none(), "{overlap:?} has started too early");
     let runs = world.jobs.runs();
     ensure!(world, JobInDoubt, runs.wrong_step.is_none(), "process {:?}", runs.wrong_step);
     let mut first = BTreeMap::new();

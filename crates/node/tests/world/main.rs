@@ -17,6 +17,7 @@ mod ledger;
 mod maps;
 mod members;
 mod messages;
+mod moves;
 mod owned;
 mod settle;
 mod setup;

@@ -12,7 +12,7 @@ use crate::hosts::Process;
 use crate::setup::Seeds;
 use crate::world::{SAMPLE, World};
 use crate::wrong::Wrong;
-use crate::{SECOND, facts, jobs, keys, ledger, members, messages};
+use crate::{SECOND, facts, jobs, keys, ledger, members, messages, moves};
 
 /// A ban lasts 40 s, and a reconnection takes a minute at most.
 const AGREEMENT_TIME: Duration = Duration::from_secs(180);
@@ -41,6 +41,9 @@ impl World {
                     }
                     let has_doubt = clusters.iter().flatten().any(|it| it.node.doubt().is_some());
                     self.is_calm.set(clusters.len() == 1 && !has_doubt);
+                    if self.is_calm.get() {
+                        moves::begin_calm(self);
+                    }
                     self.calls.check(self);
                     return true;
                 }
@@ -96,6 +99,7 @@ impl World {
                 each(Wrong::Messages, &|one, other| lacks(one, other).then(|| "a message".into()))
             })
             .or_else(|| jobs::difference(self, cluster))
+            .or_else(|| moves::difference(cluster))
     }
 }
 

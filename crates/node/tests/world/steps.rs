@@ -285,7 +285,9 @@ impl World {
             return self.crash(process, random.chance(0.4)).await;
         }
         if random.chance(0.5) {
-            jobs::stop(self, process).await;
+            if process.number.is_multiple_of(2) {
+                jobs::stop(self, process).await;
+            }
             self.drain(process, true).await;
             sleep(SECOND).await;
         }

@@ -17,7 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::hosts::{Host, Process};
 use crate::setup::{Random, Seeds, Setup};
 use crate::wrong::Wrong;
-use crate::{SECOND, calls, doubts, facts, jobs, keys, ledger, maps, members, messages, owned};
+use crate::{
+    SECOND, calls, doubts, facts, jobs, keys, ledger, maps, members, messages, moves, owned,
+};
 
 /// How often the oracles look at the nodes.
 pub(crate) const SAMPLE: Duration = Duration::from_millis(100);
@@ -75,6 +77,7 @@ pub(crate) struct World {
     pub(crate) doubts: RefCell<doubts::Truth>,
     pub(crate) jobs: jobs::Journal,
     pub(crate) ledger: RefCell<ledger::Ledger>,
+    pub(crate) moves: RefCell<moves::Truth>,
     pub(crate) report: Rc<RefCell<Report>>,
     begun: Instant,
 }
@@ -141,6 +144,7 @@ impl World {
             doubts: RefCell::new(doubts::Truth::new(size)),
             jobs: jobs::Journal::default(),
             ledger: RefCell::default(),
+            moves: RefCell::default(),
             report,
             begun: Instant::now(),
             setup,
@@ -200,6 +204,7 @@ impl World {
                 self.observe(process);
             }
             owned::access_all(&self, &running);
+            moves::access_all(&self, &running);
             jobs::check(&self);
             members::check_ownership(&self, &running).await;
             if number % 10 == 0 {

@@ -4,8 +4,7 @@
 pub(crate) const COUNTED_HISTORIES: usize = 1_000;
 
 /// The faults of `docs/known-faults.md` that histories find. The long run fails if one is missing.
-pub(crate) const EXPECTED: &[Wrong] =
-    &[Wrong::ParametersDiffer, Wrong::KeyAtJoiningMember, Wrong::ValueDropped, Wrong::StaleValue];
+pub(crate) const EXPECTED: &[Wrong] = &[Wrong::ParametersDiffer];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wrong {
@@ -31,6 +30,7 @@ pub(crate) enum Wrong {
     JobRunsTwice,
     KeyWithoutJob,
     KeyAtJoiningMember,
+    TwoHolders,
     ValueDropped,
     StaleValue,
     NoDoubtBehindCut,
@@ -96,7 +96,7 @@ impl Wrong {
     pub(crate) fn ceiling(self) -> usize {
         match self {
             _ if !self.is_limit() && !EXPECTED.contains(&self) => 0,
-            Wrong::ParametersDiffer | Wrong::ValueDropped => 90,
+            Wrong::ParametersDiffer => 90,
             Wrong::ForgottenDeletion => 40,
             Wrong::NoCommonSeed | Wrong::SurvivorWithoutWills => 14,
             Wrong::EntrySetAside | Wrong::FoundsBesidePeerThatLeft => 6,

@@ -50,7 +50,7 @@ class Job:
         return self._native.is_stopping()
 
     async def stopping(self) -> None:
-        """Wait until `is_stopping` is true. A job that loses its key is cancelled, and gets no time to finish."""
+        """Wait until `is_stopping` is true. In a doubt or after a partition, a job is cancelled without this notice."""
         await result(self._native.stopping())
 
     def __repr__(self) -> str:

@@ -182,8 +182,10 @@ class Node(BaseNode):
                 await shutdown.wait()
 
         A job that raises or returns is logged, and starts again after a pause that doubles from 0.1 to 30 seconds. A
-        job that is done for good awaits `Job.stopping`. A job whose key is lost is cancelled. This is not a lock: the
-        job may take further steps before the cancellation arrives, and the key's next owner does not wait for it.
+        job that is done for good awaits `Job.stopping`. When a key moves in a join, a drain or a leave, its job gets
+        `Job.stopping`, and is cancelled after `grace`, or after 3 seconds if that is sooner. The key's next owner waits
+        until the task has ended, or for a second more, and has its writes to shared maps. This is not a lock: in a doubt
+        or after a partition, a job is cancelled at once, and may take further steps before the cancellation arrives.
 
         Leaving the block in any way signals `Job.stopping`, and cancels the jobs that still run after `grace`. A
         cancellation during the grace ends the grace. The block's exit, and a key's next job on this node, wait until a
@@ -229,7 +231,7 @@ class Node(BaseNode):
         return set()
 
     async def _stop_jobs(self) -> None:
-        """End all jobs, each with its grace. A drain would cancel them at once."""
+        """End all jobs, each with its grace. A drain would give them at most 3 seconds."""
         # After a fork, the set may have the parent's jobs, which raise.
         await asyncio.gather(*[jobs._stop_early() for jobs in list(self._jobs)], return_exceptions=True)
 

@@ -318,6 +318,17 @@ impl Member {
         protocol.min > 1 && protocol.common(headcount_wire::PROTOCOL).is_some()
     }
 
+    /// Whether the member's release asks before it takes sharded keys.
+    #[doc(hidden)]
+    pub fn asks_for_keys(&self) -> bool {
+        self.attributes.protocol.max >= headcount_wire::keys::FIRST_VERSION
+    }
+
+    #[doc(hidden)]
+    pub fn attributes_version(&self) -> headcount_state::AttributesVersion {
+        self.attributes.version
+    }
+
     /// Whether the member has an observation that may end without an event.
     pub(crate) fn is_volatile(&self) -> bool {
         let lasting = Observed {

@@ -1,21 +1,23 @@
 //! The entries of a map, each with a lock of its own.
 //!
-//! An entry stays listed until its value has been dropped or handed to the application. So a key has
-//! one value at a time, and whoever finds no entry knows that `on_move` has returned.
+//! An entry stays listed until its value has been dropped or handed on. So a key has one value at a
+//! time, and whoever finds no entry knows that `on_move` has returned.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::yield_now;
-use tracing::{Level, Span};
+use tracing::Level;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::history::{History, Reader, Standing};
-use super::lock;
 use crate::base::task::message_of;
-use crate::ownership::OwnershipChanges;
+use crate::ownership::history::{Fate, History};
+use crate::ownership::holder::Holder;
+use crate::ownership::lock;
+use crate::published::drops::DropReason;
 
 /// With a million keys, a pass handles one shard in about a millisecond.
 const SHARDS: usize = 1_024;
@@ -23,35 +25,80 @@ const SHARDS: usize = 1_024;
 /// A pass lets other tasks run once it has visited this many entries.
 const ENTRIES_PER_TURN: usize = 256;
 
-pub(super) type OnMove<T> = Arc<dyn Fn(&str, T) + Send + Sync>;
+pub(super) type Callback<T> = Mutex<Option<Arc<dyn Fn(&str, T) + Send + Sync>>>;
 type Shard<T> = Mutex<BTreeMap<Arc<str>, Arc<Entry<T>>>>;
 
 pub(super) struct Entries<T> {
     /// Lock a shard first, if both are locked.
-    pub(super) reader: Reader,
+    pub(super) holder: Holder,
+    pub(super) name: Option<String>,
     shards: Box<[Shard<T>]>,
-    pub(super) on_move: Mutex<Option<OnMove<T>>>,
-    span: Span,
+    pub(super) on_move: Callback<T>,
+    pub(super) on_outdated: Callback<T>,
+    /// The drops that the log does not have yet.
+    unlogged: Mutex<BTreeMap<DropReason, u64>>,
+    /// Whether a value was dropped since this node last served.
+    pub(super) has_dropped: AtomicBool,
 }
 
-struct Entry<T> {
-    key: Arc<str>,
-    standing: Mutex<Standing>,
+pub(super) struct Entry<T> {
+    pub(super) key: Arc<str>,
+    pub(super) standing: Mutex<Standing>,
     /// `None` until the value is loaded, and after the entry is retired.
-    value: Arc<tokio::sync::Mutex<Option<T>>>,
+    pub(super) value: Arc<tokio::sync::Mutex<Option<T>>>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Standing {
+    pub(super) fate: Fate,
+    /// The number of the first step that `fate` does not include.
+    next_step: usize,
+    /// The callers that use the value, or wait for it.
+    pub(super) visits: u32,
+    /// A peer may wait for this entry.
+    pub(super) is_lost: bool,
+    /// It is still in use after its grace, so no peer waits any more.
+    pub(super) is_overdue: bool,
+    /// It is in a page that is not confirmed yet.
+    pub(super) is_sent: bool,
+}
+
+impl Standing {
+    fn is_due(self) -> bool {
+        self.fate != Fate::Current && !(self.fate == Fate::Moved && self.is_sent)
+    }
 }
 
 impl<T> Entry<T> {
-    /// Returns whether this node has owned the key since the entry was made.
-    fn follow(&self, history: &History) -> bool {
-        let mut standing = lock(&self.standing);
-        *standing = history.follow(&self.key, *standing);
-        matches!(*standing, Standing::Kept(_))
+    pub(super) fn new(key: &str, value: Option<T>, history: &History) -> Arc<Entry<T>> {
+        let (fate, next_step, visits) = (Fate::Current, history.end(), 0);
+        let standing =
+            Standing { fate, next_step, visits, is_lost: false, is_overdue: false, is_sent: false };
+        Arc::new(Entry {
+            key: key.into(),
+            standing: Mutex::new(standing),
+            value: Arc::new(value.into()),
+        })
     }
 
-    fn is_kept(&self) -> bool {
-        matches!(*lock(&self.standing), Standing::Kept(_))
+    pub(super) fn standing(&self) -> Standing {
+        *lock(&self.standing)
     }
+
+    /// Decides the fate of a value, unless that is decided already.
+    pub(super) fn end(&self, fate: Fate) {
+        let mut standing = lock(&self.standing);
+        if matches!(standing.fate, Fate::Current | Fate::Moved) {
+            standing.fate = fate;
+        }
+    }
+}
+
+/// Why a key has no visit now.
+pub(super) enum Refusal {
+    NotOwner,
+    /// This node owns the key, but a peer may still have its value.
+    NotReady,
 }
 
 /// The use of an entry by one caller. A pass skips a locked entry, so this does that work when it
@@ -59,24 +106,29 @@ impl<T> Entry<T> {
 pub(super) struct Visit<T> {
     entries: Arc<Entries<T>>,
     entry: Arc<Entry<T>>,
+    has_lapsed: AtomicBool,
 }
 
 impl<T> Visit<T> {
-    /// Whether this node has owned the key since the entry was made.
+    /// Whether this node may use the value. Once false, it stays so.
     pub(super) fn lasts(&self) -> bool {
-        self.entry.follow(&self.entries.reader.read())
+        let history = self.entries.holder.read();
+        let lasts = self.entries.follow(&self.entry, &history).fate == Fate::Current
+            && history.permit.uses_values()
+            && history.permit.is_assigned(&self.entry.key);
+        !self.has_lapsed.fetch_or(!lasts, Ordering::Relaxed) && lasts
     }
 
-    /// Waits for the value. `None` if the entry has lost its key, and is then retired.
+    /// Waits for the value. `None` if this node may not use it.
     pub(super) async fn lock(&self) -> Option<OwnedMutexGuard<Option<T>>> {
-        let value = &self.entry.value;
-        let (mut value, lasts) = match Arc::clone(value).try_lock_owned() {
+        let (mut value, lasts) = match Arc::clone(&self.entry.value).try_lock_owned() {
             // The visit has just begun with a reading.
-            Ok(value) => (value, self.entry.is_kept()),
-            Err(_) => (Arc::clone(value).lock_owned().await, self.lasts()),
+            Ok(value) => (value, self.entry.standing().fate == Fate::Current),
+            Err(_) => (Arc::clone(&self.entry.value).lock_owned().await, self.lasts()),
         };
-        if !lasts {
+        if self.entry.standing().is_due() {
             self.entries.retire(&self.entry, &mut value);
+            return None;
         }
         lasts.then_some(value)
     }
@@ -84,18 +136,22 @@ impl<T> Visit<T> {
 
 impl<T> Drop for Visit<T> {
     fn drop(&mut self) {
+        lock(&self.entry.standing).visits -= 1;
         self.entries.settle(&self.entry);
+        let standing = self.entry.standing();
+        if standing.is_lost
+            || standing.fate != Fate::Current && !lock(&self.entries.unlogged).is_empty()
+        {
+            self.entries.holder.changed.notify_waiters();
+        }
     }
 }
 
 impl<T> Entries<T> {
-    pub(super) fn new(changes: OwnershipChanges, changed: Arc<Notify>) -> Entries<T> {
-        Entries {
-            span: changes.span().clone(),
-            reader: Reader::new(changes, changed),
-            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            on_move: Mutex::new(None),
-        }
+    pub(super) fn new(holder: Holder, name: Option<String>) -> Entries<T> {
+        let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
+        let (on_move, on_outdated, unlogged, has_dropped) = Default::default();
+        Entries { holder, name, shards, on_move, on_outdated, unlogged, has_dropped }
     }
 
     fn shard(&self, key: &str) -> &Shard<T> {
@@ -106,48 +162,94 @@ impl<T> Entries<T> {
         self.shards.iter().map(|shard| lock(shard).len()).sum()
     }
 
+    /// Applies the steps that an entry has not seen.
+    pub(super) fn follow(&self, entry: &Entry<T>, history: &History) -> Standing {
+        let standing = &mut *lock(&entry.standing);
+        standing.fate =
+            history.follow(&entry.key, self.name.is_some(), standing.next_step, standing.fate);
+        standing.next_step = standing.next_step.max(history.end());
+        *standing
+    }
+
+    fn begin_visit(self: &Arc<Self>, entry: Arc<Entry<T>>) -> Visit<T> {
+        lock(&entry.standing).visits += 1;
+        Visit { entries: Arc::clone(self), entry, has_lapsed: AtomicBool::new(false) }
+    }
+
     /// Visits the entry of an owned key, which is made if necessary.
-    pub(super) fn visit_owned(self: &Arc<Self>, key: &str) -> Option<Visit<T>> {
+    pub(super) fn visit_owned(self: &Arc<Self>, key: &str) -> Result<Visit<T>, Refusal> {
         let mut shard = lock(self.shard(key));
-        // Under the shard's lock, so that no pass misses an entry that lacks one of its steps.
-        let history = self.reader.read();
-        if !history.owns(key) {
-            return None;
+        // Under the shard's lock, so that no pass misses an entry that lacks one of its steps, or its visit.
+        let history = self.holder.read();
+        if !history.permit.owns(key) {
+            return Err(Refusal::NotOwner);
         }
-        let entry = shard.get(key).cloned().unwrap_or_else(|| {
-            let standing = Mutex::new(Standing::Kept(history.end()));
-            let entry = Arc::new(Entry { key: key.into(), standing, value: Arc::default() });
-            shard.insert(Arc::clone(&entry.key), Arc::clone(&entry));
-            entry
-        });
-        entry.follow(&history);
-        Some(Visit { entries: Arc::clone(self), entry })
+        let entry = match shard.get(key) {
+            Some(entry)
+                if history.permit.uses_values() && !self.follow(entry, &history).is_sent =>
+            {
+                Arc::clone(entry)
+            }
+            None if history.permit.is_free(key) => {
+                let entry = Entry::new(key, None, &history);
+                shard.insert(Arc::clone(&entry.key), Arc::clone(&entry));
+                entry
+            }
+            _ => return Err(Refusal::NotReady),
+        };
+        Ok(self.begin_visit(entry))
     }
 
-    /// Visits the entry of a key, if there is one.
-    pub(super) fn visit(self: &Arc<Self>, key: &str) -> Option<Visit<T>> {
-        let entry = lock(self.shard(key)).get(key).cloned()?;
-        entry.follow(&self.reader.read());
-        Some(Visit { entries: Arc::clone(self), entry })
+    /// Waits until nobody uses the entry of a key that this node may not use. Drops a hidden value, and
+    /// leaves one whose key has moved to its fate.
+    pub(super) async fn remove_unusable(&self, key: &str) {
+        let Some(entry) = lock(self.shard(key)).get(key).cloned() else { return };
+        let mut value = entry.value.lock().await;
+        let history = self.holder.read();
+        if self.is_at_home(&entry, &history) {
+            *value = None;
+        }
+        drop(value);
+        self.settle(&entry);
+        self.holder.changed.notify_waiters();
     }
 
-    /// Retires the entries that have lost their keys, and those that `keep` refuses. Skips the
-    /// entries that are in use.
-    pub(super) async fn pass(&self, mut keep: impl FnMut(&str, &mut T) -> bool) {
+    /// Whether the value is current, and its key is this node's, even if the value is hidden.
+    fn is_at_home(&self, entry: &Entry<T>, history: &History) -> bool {
+        let standing = self.follow(entry, history);
+        standing.fate == Fate::Current
+            && !standing.is_sent
+            && (self.name.is_none() || history.permit.is_assigned(&entry.key))
+    }
+
+    /// Lists an entry that has come from a peer. Returns the entry that it replaces.
+    pub(super) fn insert(&self, entry: Arc<Entry<T>>) -> Option<Arc<Entry<T>>> {
+        lock(self.shard(&entry.key)).insert(Arc::clone(&entry.key), entry)
+    }
+
+    /// Retires the entries that are due, and those that `keep` refuses. Skips the entries that are in
+    /// use. Shows `away` each remaining entry that is outdated, or whose key has moved.
+    pub(super) async fn pass(
+        &self,
+        mut keep: impl FnMut(&str, &mut T) -> bool,
+        mut away: impl FnMut(&Arc<Entry<T>>),
+    ) {
         let mut visited = 0;
         for shard in &self.shards {
             let entries = Vec::from_iter(lock(shard).values().cloned());
             if entries.is_empty() {
                 continue;
             }
-            let history = self.reader.read();
+            let history = self.holder.read();
             for entry in &entries {
-                if entry.follow(&history)
-                    && let Ok(mut value) = entry.value.try_lock()
-                {
+                let is_at_home = self.is_at_home(entry, &history);
+                if is_at_home && let Ok(mut value) = entry.value.try_lock() {
                     value.take_if(|value| !keep(&entry.key, value));
                 }
                 self.settle(entry);
+                if !is_at_home && entry.standing().fate != Fate::Retired {
+                    away(entry);
+                }
             }
             visited += entries.len();
             if visited >= ENTRIES_PER_TURN {
@@ -157,51 +259,86 @@ impl<T> Entries<T> {
         }
     }
 
-    /// Retires an entry that has lost its key or has no value, unless it is in use.
-    fn settle(&self, entry: &Arc<Entry<T>>) {
+    /// Retires an entry that is due or has no value, unless it is in use.
+    pub(super) fn settle(&self, entry: &Arc<Entry<T>>) {
         while let Ok(mut value) = entry.value.try_lock() {
-            if value.is_none() || !entry.is_kept() {
+            if value.is_none() || entry.standing().is_due() {
                 return self.retire(entry, &mut value);
             }
             drop(value);
             // Otherwise a pass has found the loss, and then this lock.
-            if entry.is_kept() {
+            if !entry.standing().is_due() {
                 return;
             }
         }
     }
 
-    /// `value` is the entry's locked value.
+    /// `value` is the entry's locked value. A hidden value stays until it resumes.
     fn retire(&self, entry: &Arc<Entry<T>>, value: &mut Option<T>) {
-        if value.is_some() {
+        if value.is_some() && entry.standing().fate == Fate::Moved {
             // The process may have stalled since the key moved.
-            entry.follow(&self.reader.read());
+            let history = self.holder.read();
+            if self.follow(entry, &history).fate == Fate::Moved && !history.permit.uses_values() {
+                return;
+            }
         }
-        let standing = std::mem::replace(&mut *lock(&entry.standing), Standing::Void);
+        let fate = entry.standing().fate;
         if let Some(value) = value.take() {
-            self.release(&entry.key, value, matches!(standing, Standing::Moved(_)));
+            self.release(&entry.key, value, fate);
         }
+        // Only now, because a peer's release must wait for `on_move`.
+        lock(&entry.standing).fate = Fate::Retired;
         let mut shard = lock(self.shard(&entry.key));
         if shard.get(&entry.key).is_some_and(|listed| Arc::ptr_eq(listed, entry)) {
             shard.remove(&entry.key);
         }
     }
 
-    /// Hands a value to the application if it has moved, and drops it otherwise.
-    fn release(&self, key: &str, value: T, has_moved: bool) {
-        let on_move = lock(&self.on_move).clone().filter(|_| has_moved);
-        let release = || match on_move {
-            Some(on_move) => on_move(key, value),
+    /// Hands a value to the application, or drops it.
+    fn release(&self, key: &str, value: T, fate: Fate) {
+        let on_move = (fate == Fate::Moved).then(|| lock(&self.on_move).clone()).flatten();
+        let reason = match fate {
+            Fate::Outdated(reason) => Some(reason),
+            Fate::Moved if on_move.is_some() => None,
+            Fate::Moved if self.name.is_some() => Some(DropReason::OldRelease),
+            Fate::Moved => Some(DropReason::Moved),
+            _ => None,
+        };
+        let callback = on_move.or_else(|| reason.and_then(|_| lock(&self.on_outdated).clone()));
+        if let Some(reason) = reason {
+            self.holder.shared.dropped_values[reason as usize].fetch_add(1, Ordering::Relaxed);
+            *lock(&self.unlogged).entry(reason).or_default() += 1;
+            self.has_dropped.store(true, Ordering::Release);
+        }
+        let release = || match callback {
+            Some(callback) => callback(key, value),
             None => drop(value),
         };
         if let Err(panic) = catch_unwind(AssertUnwindSafe(release)) {
             // Not a `Problem`: it concerns one value.
             tracing::event!(
-                parent: &self.span,
+                parent: &self.holder.span,
                 Level::ERROR,
                 panic = message_of(&*panic),
-                "on_move or the destructor has panicked for the value of {key:?}"
+                "on_move, on_outdated or the destructor has panicked for the value of {key:?}"
             );
+        }
+    }
+
+    pub(super) fn log_drops(&self) {
+        let unlogged = std::mem::take(&mut *lock(&self.unlogged));
+        let (span, map) = (&self.holder.span, self.name.as_deref());
+        for (reason, count) in unlogged {
+            let text =
+                format!("an owned map has dropped {count} values, because {}", reason.cause());
+            let is_ordinary = map.is_none()
+                && matches!(reason, DropReason::Moved | DropReason::NoOwner | DropReason::Stopped);
+            let reason = reason.label();
+            // Not a `Problem`: the values are gone.
+            match is_ordinary {
+                true => tracing::event!(parent: span, Level::INFO, map, reason, count, "{text}"),
+                false => tracing::event!(parent: span, Level::WARN, map, reason, count, "{text}"),
+            }
         }
     }
 }

@@ -1,29 +1,44 @@
 //! A map for the state of the keys that this node owns.
 
+mod calls;
 mod entries;
-mod history;
+mod moves;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
+use std::time::Duration;
 
-use headcount_state::Name;
+use headcount_state::{Name, Time};
 use headcount_swim::Member;
-use tokio::sync::{Notify, OwnedMappedMutexGuard, OwnedMutexGuard};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::{OwnedMappedMutexGuard, OwnedMutexGuard};
+use tokio::task::coop::consume_budget;
 
-use self::entries::{Entries, Visit};
+use self::entries::{Entries, Refusal, Visit};
+use self::moves::{Codec, Moves};
+use super::exchange::Group;
+use super::lock;
 use super::own_keys::OwnershipChanges;
 use super::readiness::Readiness;
-use crate::base::task::boxed;
+use crate::handle::WeakNode;
 
-/// Holds a value for each key that this node owns, and drops the value when the key may have had
-/// another owner. Get one from [`OwnershipChanges::into_map`]. Cheap to clone.
+/// An access waits this long for a key that is moving to this node. A longer wait could make a handler
+/// reach its time limit, which leaves its caller with an unknown outcome.
+const MOVE_WAIT: Duration = Duration::from_secs(1);
+
+/// Holds a value for each key that this node owns. Get one from [`OwnershipChanges::into_named_map`], whose
+/// values move with their keys, or from [`OwnershipChanges::into_map`]. Cheap to clone.
 ///
-/// **This is not a lock.** Two nodes can hold a key at each move, and throughout a partition without
-/// a [required quorum](OwnershipChanges::require_quorum). So writes to a database must be
-/// conditional. A value that is loaded while the member lists differ can miss the other owner's last
-/// writes. So can an older value, if a member is undrained just after being cut off: that member holds
-/// keys until its quorum lease ends, and this node does not learn of it.
+/// A node asks its peers before it takes keys, so in joins, drains and leaves a key has one holder. With a
+/// [required quorum](OwnershipChanges::require_quorum), that holds in partitions too. A
+/// [doubt](crate::Node::doubt) hides the values. They resume unless a peer may have held their keys, and go
+/// to [`OwnedMap::on_outdated`] otherwise.
+///
+/// **Values do not survive a crash, and this is not a lock.** A key has two holders in a partition without a
+/// quorum, behind a link that stays cut for three detection times, and beside a member of release 0.3.0. So
+/// writes to a database must be conditional.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -46,17 +61,10 @@ use crate::base::task::boxed;
 /// change, a task drops the lost values, a few at a time. The map does not keep the node running.
 pub struct OwnedMap<T> {
     entries: Arc<Entries<T>>,
+    /// Its tasks end with it.
+    _moves: Arc<Moves<T>>,
     readiness: Readiness,
-    _task: Arc<TaskEnd>,
-}
-
-/// Ends the task of a map when dropped.
-struct TaskEnd(tokio::task::AbortHandle);
-
-impl Drop for TaskEnd {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+    node: WeakNode,
 }
 
 /// Exclusive access to the value of a key on this node. See [`OwnedMap::get_or_load`].
@@ -69,7 +77,7 @@ pub struct OwnedValue<T> {
 /// Why [`OwnedMap::get_or_load`] has failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError<E> {
-    /// This node does not own the key, or has lost it during the load.
+    /// This node does not own the key, has lost it during the load, or has waited a second for its release.
     #[error(
         "this node does not own the key, or has lost it; send the request to its present owner"
     )]
@@ -83,36 +91,38 @@ pub enum LoadError<E> {
 }
 
 impl OwnershipChanges {
-    /// Creates an empty [`OwnedMap`], with this stream's selection, quorum and rule for being alone.
+    /// Creates an empty [`OwnedMap`], with this stream's selection, quorum and rule for being alone. The value
+    /// of a key that moves goes to [`OwnedMap::on_move`].
     ///
     /// With a required quorum, the map takes the keys of a failed member one detection time after the
-    /// verdict, or after this node has regained its quorum. Until then, the failed member's quorum lease
-    /// may still be valid. A verdict of fast crash detection causes no delay.
-    pub fn into_map<T: Send + 'static>(mut self) -> OwnedMap<T> {
-        self.delay_takeovers();
-        let (readiness, runtime) = (self.readiness(), self.runtime().clone());
-        let changed = Arc::new(Notify::new());
-        let entries = Arc::new(Entries::new(self, Arc::clone(&changed)));
-        let task = runtime.spawn(boxed(drop_lost_values(Arc::downgrade(&entries), changed)));
-        OwnedMap { entries, readiness, _task: Arc::new(TaskEnd(task.abort_handle())) }
+    /// verdict. Until then, the failed member's quorum lease may still be valid. Any map waits that long
+    /// after the end of its own doubt or lost quorum. A verdict of fast crash detection causes no delay.
+    pub fn into_map<T: Send + 'static>(self) -> OwnedMap<T> {
+        self.into_map_of(Group::Maps, None)
     }
-}
 
-async fn drop_lost_values<T>(entries: Weak<Entries<T>>, changed: Arc<Notify>) {
-    let mut passed = 0;
-    while let Some(entries) = entries.upgrade() {
-        let history = entries.reader.read();
-        if std::mem::replace(&mut passed, history.end()) < history.end() {
-            entries.pass(|_, _| true).await;
-            entries.reader.forget_before(passed);
-        }
-        if history.has_ended {
-            // The function may hold a clone of the map.
-            let on_move = lock(&entries.on_move).take();
-            return drop(on_move);
-        }
-        drop(entries);
-        changed.notified().await;
+    /// As [`OwnershipChanges::into_map`], but each value moves to the map of that name on its key's new owner,
+    /// in a join, a drain or a [leave](crate::Node::leave). The map lasts until the node stops. Create it
+    /// before the node serves, and only once.
+    ///
+    /// Values move as MessagePack, with the names of their fields. So a deploy can add a field that has
+    /// `#[serde(default)]`. A value goes to [`OwnedMap::on_outdated`] instead if it exceeds 4 MiB, if its new
+    /// owner cannot decode it, or if it is still in use 3 s after its key has moved.
+    pub fn into_named_map<T>(self, name: &str) -> OwnedMap<T>
+    where
+        T: Serialize + DeserializeOwned + Send + 'static,
+    {
+        self.into_map_of(Group::NamedMap(name.to_owned()), Some(Codec::new()))
+    }
+
+    fn into_map_of<T: Send + 'static>(self, group: Group, codec: Option<Codec<T>>) -> OwnedMap<T> {
+        let (readiness, node) = (self.readiness(), self.node());
+        let moves = self.exchange().add(self, group, |holder, group| match group {
+            Group::NamedMap(name) => Moves::new(holder, codec.map(|codec| (name.clone(), codec))),
+            _ => Moves::new(holder, None),
+        });
+        moves.start();
+        OwnedMap { entries: Arc::clone(&moves.entries), _moves: moves, readiness, node }
     }
 }
 
@@ -121,12 +131,12 @@ impl<T> OwnedMap<T> {
     /// is selected and serving, if a doubt or a lost quorum takes all keys away, or if the key's owner
     /// [has just failed](OwnershipChanges::into_map).
     pub fn owner(&self, key: &str) -> Option<Member> {
-        self.entries.reader.read().owner(key).cloned()
+        self.entries.holder.read().permit.owner(key).cloned()
     }
 
     /// Waits for exclusive access to the value of an owned key. Calls `load` if the map has no value,
     /// while the other callers for this key wait. If a load fails or is cancelled, the next caller
-    /// loads. Cancel safe.
+    /// loads. Waits for up to a second while the key is moving to this node. Cancel safe.
     ///
     /// # Errors
     /// [`LoadError`] if this node does not own the key, or the load fails.
@@ -140,8 +150,9 @@ impl<T> OwnedMap<T> {
     {
         let not_owner =
             || LoadError::NotOwner { owner: self.owner(key).map(|it| it.name().clone()) };
+        let mut wait_end = None;
         loop {
-            let visit = self.entries.visit_owned(key).ok_or_else(not_owner)?;
+            let visit = self.visit(key, &mut wait_end).await.ok_or_else(not_owner)?;
             let Some(value) = visit.lock().await else { continue };
             let empty = match OwnedMutexGuard::try_map(value, Option::as_mut) {
                 Ok(value) => return Ok(OwnedValue { value, visit }),
@@ -154,33 +165,64 @@ impl<T> OwnedMap<T> {
         }
     }
 
+    /// `wait_end` is set by the first wait.
+    async fn visit(&self, key: &str, wait_end: &mut Option<Time>) -> Option<Visit<T>> {
+        // A loop of accesses may never wait otherwise.
+        consume_budget().await;
+        let holder = &self.entries.holder;
+        loop {
+            let changed = holder.changed.notified();
+            match self.entries.visit_owned(key) {
+                Ok(visit) => return Some(visit),
+                Err(Refusal::NotOwner) => return None,
+                Err(Refusal::NotReady) => {}
+            }
+            let now = holder.shared.now();
+            let end = Some(*wait_end.get_or_insert(now + MOVE_WAIT)).filter(|end| now < *end)?;
+            holder.wait(changed, Some(end)).await;
+        }
+    }
+
     /// Waits until nobody uses the value of `key`, and takes it out of the map. `None` if there is
-    /// none, or if the key was lost; the function of [`OwnedMap::on_move`] has then returned. Cancel
-    /// safe.
+    /// none, or if the key was lost; the function of [`OwnedMap::on_move`] has then returned. A hidden value
+    /// is dropped. Cancel safe.
     pub async fn remove(&self, key: &str) -> Option<T> {
-        let visit = self.entries.visit(key)?;
-        let mut value = visit.lock().await?;
-        value.take()
+        let mut wait_end = None;
+        while let Some(visit) = self.visit(key, &mut wait_end).await {
+            if let Some(mut value) = visit.lock().await {
+                return value.take();
+            }
+        }
+        self.entries.remove_unusable(key).await;
+        None
     }
 
     /// Drops the values for which `keep` returns false, such as idle ones. Skips the values that are in
     /// use, and lets other tasks run meanwhile. Cancel safe.
     pub async fn retain(&self, keep: impl FnMut(&str, &mut T) -> bool) {
-        self.entries.pass(keep).await;
+        self.entries.pass(keep, |_| {}).await;
+        self.entries.log_drops();
     }
 
     /// Sets the function that gets the value of each key that moves to another member, because a member
-    /// has joined or this node drains. It is called once nobody uses the value, and must not block.
-    /// The key may have no [owner](OwnedMap::owner) at that moment.
+    /// has joined, or this node drains or leaves. It is called once nobody uses the value, and must not block.
+    /// The new owner waits for it, and for a value in use for up to 3 s. The key may have no
+    /// [owner](OwnedMap::owner) at that moment.
     ///
-    /// A value that may be outdated, as after a doubt, is dropped instead. A leave begins with a doubt,
-    /// so drain first, and wait until the map [is empty](OwnedMap::is_empty). The map holds the function
+    /// A named map calls it only for a key that goes to a member of release 0.3.0. The map holds the function
     /// until the node stops.
     pub fn on_move(&self, on_move: impl Fn(&str, T) + Send + Sync + 'static) {
         *lock(&self.entries.on_move) = Some(Arc::new(on_move));
     }
 
-    /// The number of values, including those that are loading or about to be dropped.
+    /// Sets the function that gets each value that the map drops: one that may have missed a write, or that
+    /// has nowhere to go. It must not block. The node also logs such values, and counts them in the metric
+    /// `headcount_owned_values_dropped_total`. The map holds the function until the node stops.
+    pub fn on_outdated(&self, on_outdated: impl Fn(&str, T) + Send + Sync + 'static) {
+        *lock(&self.entries.on_outdated) = Some(Arc::new(on_outdated));
+    }
+
+    /// The number of values, including those that are loading, hidden, moving or about to be dropped.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -196,13 +238,13 @@ impl<T> OwnedMap<T> {
     /// Whatever starts hosts in order, restarts them or lists seeds must use
     /// [`Node::is_ready_with_data`](crate::Node::is_ready_with_data), or it waits for ever.
     pub fn takes_requests(&self) -> bool {
-        self.readiness.holds() && self.entries.reader.read().has_owners()
+        self.readiness.holds() && self.entries.holder.read().permit.has_owners()
     }
 }
 
 impl<T> OwnedValue<T> {
-    /// Whether this node has owned the key without interruption since the value was loaded. Check it
-    /// after a wait, before you act on the value. Once false, it stays so.
+    /// Whether this node holds the key, and no other member has held it since the value was loaded or has
+    /// arrived. Check it after a wait, before you act on the value. Once false, it stays so.
     pub fn is_owned(&self) -> bool {
         self.visit.lasts()
     }
@@ -224,11 +266,12 @@ impl<T> DerefMut for OwnedValue<T> {
 
 impl<T> Clone for OwnedMap<T> {
     fn clone(&self) -> OwnedMap<T> {
-        let OwnedMap { entries, readiness, _task: task } = self;
+        let OwnedMap { entries, _moves: moves, readiness, node } = self;
         OwnedMap {
             entries: Arc::clone(entries),
+            _moves: Arc::clone(moves),
             readiness: readiness.clone(),
-            _task: Arc::clone(task),
+            node: node.clone(),
         }
     }
 }
@@ -243,8 +286,4 @@ impl<T: fmt::Debug> fmt::Debug for OwnedValue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.value.fmt(f)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -31,6 +31,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::registry::Registry;
 
 use crate::handle::Node;
+use crate::published::drops::DropReason;
 use events::EventMetrics;
 
 /// Registers the metrics of `node`. The registry holds a handle to the node, which keeps the node
@@ -53,6 +54,11 @@ impl Collector for NodeCollector {
         let restarts = ConstCounter::new(self.node.shared().jobs.restarts.load(Relaxed));
         let help = "Starts of jobs after a failure, a panic or a return";
         restarts.encode(describe(&mut encoder, "job_restarts", help, MetricType::Counter)?)?;
+        let counts = &self.node.shared().dropped_values;
+        let dropped =
+            DropReason::ALL.iter().map(|it| (it.label(), counts[*it as usize].load(Relaxed)));
+        let help = "Values that owned maps have dropped, by reason";
+        family(&mut encoder, "owned_values_dropped", help, "reason", ConstCounter::new, dropped)?;
         calls::encode(&mut encoder, &self.node.requester().calls)?;
         counters::encode(&mut encoder, &self.node.stats())
     }

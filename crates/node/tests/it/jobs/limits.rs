@@ -9,37 +9,11 @@ use headcount::{Doubt, Serving};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::journal::Journal;
-use super::service::{GRACE, KEYS, Mode, Service};
-use super::{CALM, Outcome, SECOND, in_virtual_time, is_worker, keys, lone_worker};
+use super::service::{KEYS, Mode, Service};
+use super::{CALM, Outcome, SECOND, is_worker, keys, lone_worker};
 
 const THREE: [&str; 3] = ["a", "b", "c"];
 const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
-
-#[tokio::test(start_paused = true)]
-async fn in_a_rolling_deploy_half_of_the_ended_jobs_get_no_grace() {
-    let mut service = Service::start(1, &THREE, Mode::Plain).await;
-    let since = Instant::now();
-    for name in THREE {
-        service.stop_and_leave(name).await;
-        sleep(SECOND).await;
-        service.add(name).await;
-        sleep(15 * SECOND).await;
-    }
-    let ended = service.journal.ended_since(since);
-    let committed = ended.iter().filter(|run| run.has_committed).count();
-    assert_eq!((ended.len(), committed), (2 * KEYS, KEYS));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_drain_or_a_leave_before_the_stop_gives_no_grace() {
-    let service = Service::start(1, &THREE, Mode::Plain).await;
-    service.cluster.node("a").set_serving(Serving::Draining).await.unwrap();
-    service.jobs["a"].stop(GRACE).await;
-    service.cluster.node("b").leave(3 * SECOND).await;
-    service.jobs["b"].stop(GRACE).await;
-    assert_eq!(service.check(1, "both stops").await, "c");
-    assert!(service.journal.runs().iter().all(|run| !run.has_committed));
-}
 
 #[tokio::test(start_paused = true)]
 async fn nobody_runs_the_keys_of_a_stopped_runner() {
@@ -67,7 +41,7 @@ async fn a_job_that_leaves_is_dropped_in_that_call() {
         }
     });
     assert!(timeout(10 * CALM, node.stopped()).await.is_err());
-    assert_eq!(node.doubt(), Some(Doubt::Excluded));
+    assert_eq!(node.own().map(|own| own.serving()), Some(Serving::NotServing));
 }
 
 #[tokio::test(start_paused = true)]
@@ -95,25 +69,6 @@ fn twelve_jobs_leave_one_of_six_workers_idle_in_over_half_of_all_sets_of_names()
     // Random owners would give 562.
     let sets = (0..1_000).filter(has_idle_worker).count();
     assert!((501..620).contains(&sets), "{sets}");
-}
-
-#[test]
-fn two_jobs_of_a_key_can_overlap_despite_a_quorum() {
-    let overlap = async |seed: u64| {
-        let service = Service::start(seed, &FIVE, Mode::Voters).await;
-        sleep(Duration::from_millis(seed * 137 % 2_500)).await;
-        let since = Instant::now();
-        let (minority, majority) = FIVE.split_at(2 - seed as usize % 2);
-        service.cluster.cut(minority, majority);
-        sleep(Duration::from_millis(3_000 + seed * 7_919 % 30_000)).await;
-        service.cluster.heal();
-        service.check(1, "the heal").await;
-        service.journal.longest_overlap(since)
-    };
-    let overlaps = headcount_tiers::seeds(0..10, 200).map(|seed| in_virtual_time(overlap(seed)));
-    let longest = overlaps.max().unwrap();
-    eprintln!("the longest overlap: {longest:?}");
-    assert!(!longest.is_zero());
 }
 
 #[tokio::test(start_paused = true)]

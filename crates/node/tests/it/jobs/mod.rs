@@ -10,6 +10,7 @@ mod key_lists;
 mod limits;
 mod maps;
 mod membership;
+mod moves;
 mod restarts;
 mod service;
 mod stops;

@@ -88,7 +88,7 @@ async fn a_stop_ends_with_its_last_job_or_with_the_shortest_grace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn during_the_grace_a_lost_key_drops_its_job_and_a_new_key_starts_none() {
+async fn during_the_grace_a_lost_key_keeps_its_job_and_a_new_key_starts_none() {
     let mut service = Service::start(1, &["a", "b"], Mode::Plain).await;
     let jobs = service.jobs.remove("a").unwrap();
     let before = jobs.running();
@@ -97,16 +97,15 @@ async fn during_the_grace_a_lost_key_drops_its_job_and_a_new_key_starts_none() {
 
     service.add("c").await;
     sleep(SECOND / 2).await;
-    let kept = jobs.running();
-    assert!(!kept.is_empty() && kept.len() < before.len(), "{kept:?}");
+    assert_eq!(jobs.running(), before);
     service.cluster.node("b").leave(SECOND / 2).await;
     sleep(SECOND / 2).await;
-    assert_eq!(jobs.running(), kept);
+    assert_eq!(jobs.running(), before);
 
     jobs.stopped().await;
     assert_eq!(since.elapsed(), COMMIT_TIME);
-    let committed = service.journal.runs().into_iter().filter(|run| run.has_committed);
-    assert_eq!(committed.count(), kept.len());
+    let committed = service.journal.ended_since(since).into_iter().filter(|run| run.has_committed);
+    assert_eq!(committed.count(), before.len());
 }
 
 #[tokio::test(start_paused = true)]

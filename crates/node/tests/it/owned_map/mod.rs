@@ -1,5 +1,7 @@
 //! The map for the state of owned keys.
 
+mod named;
+
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -139,6 +141,8 @@ async fn a_join_moves_only_the_keys_of_the_new_member_and_a_drain_the_rest() {
 #[tokio::test(start_paused = true)]
 async fn a_stall_drops_the_values_without_a_move_also_one_that_is_in_use_or_loading() {
     let (mut cluster, map, moved) = map_among(3).await;
+    let _stand_ins =
+        ["n1", "n2"].map(|it| cluster.node(it).watch_ownership(|_| true).into_map::<u64>());
     let owned =
         (0..).map(|key| key.to_string()).filter(|key| map.owner(key).unwrap().name() == "n0");
     let [idle, used, loading] = &owned.take(3).collect::<Vec<_>>()[..] else { unreachable!() };
@@ -174,6 +178,60 @@ async fn a_value_that_has_moved_while_in_use_is_dropped_after_a_stall() {
     sleep(SECOND * 10).await;
     drop(in_use);
     assert!(map.is_empty() && moved.lock().unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_new_owner_waits_for_a_value_in_use_which_reaches_on_move_also_after_the_grace() {
+    for (used_s, waited_s) in [(2, 2), (20, 3)] {
+        let (cluster, map, moved) = map_among(2).await;
+        let other = cluster.node("n1").watch_ownership(|_| true).into_map();
+        let key = key_of(&map, "n0");
+        let in_use = get(&map, &key, 7).await.unwrap();
+        cluster.node("n0").set_serving(Serving::Draining).await.unwrap();
+        let began = Instant::now();
+        let using = async {
+            sleep(SECOND * used_s).await;
+            drop(in_use);
+        };
+        let taking = async {
+            while get(&other, &key, 0).await.is_err() {
+                sleep(SECOND / 100).await;
+            }
+            began.elapsed().as_secs()
+        };
+        assert_eq!(tokio::join!(using, taking).1, waited_s);
+        assert_eq!(*moved.lock().unwrap(), [(key, 7)]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn remove_and_retain_also_drop_hidden_values() {
+    let (cluster, map, _) = map_among(2).await;
+    let owned =
+        (0..).map(|key| key.to_string()).filter(|key| map.owner(key).unwrap().name() == "n0");
+    let keys = Vec::from_iter(owned.take(3));
+    for key in &keys {
+        get(&map, key, 1).await.unwrap();
+    }
+    cluster.cut(["n0"], ["n1"]);
+    cluster.until(|| map.owner("").is_none()).await;
+    assert_eq!(map.remove(&keys[0]).await, None);
+    map.retain(|key, _| key != keys[1]).await;
+    cluster.heal();
+    sleep(SECOND * 5).await;
+    for (key, value) in keys.iter().zip([2, 2, 1]) {
+        assert_eq!(*get(&map, key, 2).await.unwrap(), value);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loop_of_accesses_lets_other_tasks_run() {
+    let (_cluster, map, _) = map_among(1).await;
+    let other = tokio::spawn(ready(()));
+    for _ in 0..1_000 {
+        get(&map, "k", 0).await.unwrap();
+    }
+    assert!(other.is_finished());
 }
 
 #[tokio::test(start_paused = true)]

@@ -53,6 +53,33 @@ async def replace_keys(jobs, keys, marker):
     await until(lambda: marker in jobs.running())
 
 
+@pytest.mark.parametrize("ignores_notice", [False, True])
+async def test_the_next_owner_starts_after_the_cleanup_and_has_its_write(ignores_notice):
+    async with Cluster(2) as cluster:
+        seen = []
+
+        async def work(node, job):
+            positions = node.store.map("positions")
+            seen.append((node.name, positions.get(job.key)))
+            try:
+                await (asyncio.Event().wait() if ignores_notice else job.stopping())
+            finally:
+                await asyncio.sleep(0.2)
+                positions[job.key] = node.name
+
+        first, second = cluster["n0"], cluster["n1"]
+        await second.set_serving("starting")
+        async with (
+            first.run_jobs(["job"], functools.partial(work, first), tags={}, grace=0.5),
+            second.run_jobs(["job"], functools.partial(work, second), tags={}, grace=0.5),
+        ):
+            await until(lambda: seen)
+            await first.set_serving("draining")
+            await second.set_serving("serving")
+            await until(lambda: len(seen) == 2)
+            assert seen == [("n0", None), ("n1", b"n0")]
+
+
 async def test_the_jobs_follow_the_tagged_members():
     tags = {"role": "worker"}
     async with Cluster(2) as cluster:

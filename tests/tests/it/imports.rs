@@ -62,6 +62,11 @@ crates/node/src/store/saving
     file
     room
 
+crates/node/src/ownership/owned_map
+    calls
+    moves
+    entries
+
 crates/node/src/ownership/rounds
     answers questions
     peer permit

@@ -1,6 +1,9 @@
 //! A live member whose release is too far from that of this node.
 
+use std::convert::Infallible;
+use std::future::{pending, ready};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use headcount::testing::{Memory, Network};
@@ -82,4 +85,37 @@ async fn a_later_release_needs_only_one_common_version() {
     announce(&mut other, ProtocolRange { min: PROTOCOL.max, max: PROTOCOL.max + 1 }, &node).await;
     assert!(node.member("old").is_some_and(|member| member.is_live()));
     assert_eq!(problem(&node), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_job_or_value_waits_for_a_member_that_does_not_ask_for_keys() {
+    let network = Network::new(0);
+    let node = start("a", network.bind(([127, 2, 0, 1], 7_946).into()), None).await;
+    let keys = Vec::from_iter((0..24).map(|key| key.to_string()));
+    let work = |_| pending::<Result<(), Infallible>>();
+    let jobs = node.watch_ownership(|_| true).spawn_jobs(&keys, work);
+    let (map, moved) =
+        (node.watch_ownership(|_| true).into_named_map("map"), Arc::new(AtomicUsize::new(0)));
+    let counter = Arc::clone(&moved);
+    map.on_move(move |_, _: u8| _ = counter.fetch_add(1, Ordering::Relaxed));
+    sleep(Duration::from_secs(20)).await;
+    for key in &keys {
+        map.get_or_load(key, || ready(Ok::<_, Infallible>(1))).await.unwrap();
+    }
+
+    let mut socket = network.bind(([127, 2, 0, 2], 7_946).into());
+    announce(&mut socket, ProtocolRange { min: 2, max: 2 }, &node).await;
+    let kept = keys
+        .iter()
+        .filter(|key| node.assignment(|_| true).owner(key).unwrap().name() == "a")
+        .count();
+    assert!(kept < keys.len() && moved.load(Ordering::Relaxed) == keys.len() - kept);
+    assert_eq!((jobs.running().len(), map.len()), (kept, kept));
+    let later = node.watch_ownership(|_| true).spawn_jobs(&keys, work);
+    sleep(Duration::from_millis(10)).await;
+    assert_eq!(later.running().len(), kept);
+
+    // That member does not tell whether it has held the keys during a doubt.
+    sleep(Duration::from_secs(5)).await;
+    assert!(node.doubt().is_some() && map.is_empty());
 }

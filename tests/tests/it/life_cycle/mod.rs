@@ -8,6 +8,8 @@ mod instance;
 mod rooms;
 mod site;
 
+use std::time::Duration;
+
 use headcount_tests::{example, in_namespace, program};
 use instance::Example;
 use site::{JOBS, Site};
@@ -28,6 +30,26 @@ fn the_workers_survive_their_life_cycle() {
 #[test]
 fn the_rooms_survive_their_life_cycle() {
     life_cycle("the_rooms_survive_their_life_cycle", Example::Rooms);
+}
+
+#[test]
+fn the_rooms_keep_their_counts_in_a_scale_to_one_an_outage_and_a_stall() {
+    program();
+    let executable = example("headcount", Example::Rooms.name());
+    in_namespace("the_rooms_keep_their_counts_in_a_scale_to_one_an_outage_and_a_stall", |net| {
+        let mut site = Site::new(net, Example::Rooms, executable);
+        site.add(&["h1"]);
+        site.add(&["h2", "h3", "h4", "h5"]);
+        site.check("the first start");
+        site.outage(Duration::from_secs(3));
+        site.check("an outage");
+        site.remove_under_load(&["h3", "h4", "h5"]);
+        site.check("a scale to two");
+        site.pause("h2", Duration::from_secs(7));
+        site.check("a stall of one of two");
+        site.remove_under_load(&["h2"]);
+        site.check("a scale to one");
+    });
 }
 
 fn life_cycle(test: &str, kind: Example) {

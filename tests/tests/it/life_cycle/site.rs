@@ -183,6 +183,30 @@ impl Site {
         self.counts.assert_none_returns(&self.instances[host].http);
     }
 
+    /// Stops instances for good, while the rooms get requests through the first instance.
+    pub(super) fn remove_under_load(&mut self, hosts: &[&'static str]) {
+        let first = self.instances.values().next().expect("an instance");
+        let load = std::mem::take(&mut self.counts).load(&first.http);
+        self.remove(hosts);
+        self.counts = load.end();
+    }
+
+    /// Takes all hosts off the switch for a time.
+    pub(super) fn outage(&self, time: Duration) {
+        self.running().iter().for_each(|host| self.unplug(host));
+        thread::sleep(time);
+        for host in self.running() {
+            run(Command::new("ip").args(["link", "set", host, "master", "switch"]));
+        }
+    }
+
+    pub(super) fn pause(&self, host: &str, time: Duration) {
+        let process = [self.instances[host].process.id()];
+        assert!(signal_all("STOP", &process));
+        thread::sleep(time);
+        assert!(signal_all("CONT", &process));
+    }
+
     pub(super) fn kill(&mut self, host: &str) {
         self.counts.allow_reset();
         self.instance(host).process.kill();

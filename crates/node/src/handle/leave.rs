@@ -113,7 +113,8 @@ impl Node {
     ///    about as long as one handler may take, at most.
     ///
     /// A healthy leave takes a few round trips. Silent peers get 3 s in all, or one detection time
-    /// more to confirm a message. Only a slow peer that answers gets more. So **pass a long deadline**,
+    /// more to confirm a message. A peer that has to fetch values of a named map gets up to three detection
+    /// times. Otherwise, only a slow peer that answers gets more. So **pass a long deadline**,
     /// such as the 33 s of agents, but a shorter one than your supervisor allows: Docker kills after 10 s.
     /// Pass at least four times your slowest handler's time. The method does not wait for the calls that
     /// your own tasks make.

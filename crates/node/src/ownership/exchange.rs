@@ -25,6 +25,7 @@ use crate::base::task::BoxedCall;
 use crate::handle::Node;
 use crate::handle::leave::HoldsKeys;
 use crate::published::Shared;
+use crate::published::key_holders::takes_keys;
 use crate::rpc::capacity::KEYS_SERVICE;
 use crate::rpc::client::{Delivery, Requester};
 use crate::rpc::service::Call;
@@ -32,6 +33,9 @@ use crate::store::Store;
 
 /// How long a job or a guard may go on after its key has moved.
 pub(super) const GRACE: Duration = Duration::from_secs(3);
+
+/// A key's next owner waits this long for a job that is cancelled, but has not ended.
+pub(super) const CANCEL_TIME: Duration = Duration::from_secs(1);
 
 /// The maps or runners that answer the same questions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -250,15 +254,7 @@ impl Exchange {
         };
         if reply.is_released && question.serves && question.waits {
             let time = self.shared.read().report.parameters.detection_time;
-            if let Some(peer) = self.deliver_writes(asker, time).await {
-                // Not a `Problem`: the writes still spread.
-                tracing::event!(
-                    parent: &self.span,
-                    Level::WARN,
-                    member = %peer,
-                    "{peer} takes keys before it has confirmed this node's writes to shared maps"
-                );
-            }
+            self.deliver_writes(asker, time.min(self.requester.handler_time() / 2)).await;
         }
         Ok(reply.encode_to_vec().into())
     }
@@ -270,7 +266,7 @@ impl Exchange {
                 return found;
             }
             // No notification marks the end of the wait for a job that blocks its thread.
-            let _ = timeout(GRACE / 3, changed).await;
+            let _ = timeout(CANCEL_TIME, changed).await;
         }
     }
 
@@ -286,26 +282,28 @@ impl Exchange {
         }
     }
 
-    /// Gives a partner the writes to shared maps that it may lack. Returns its name if that fails.
-    async fn deliver_writes(&self, peer: MemberId, time: Duration) -> Option<Name> {
-        let (instance, through) = *lock(&self.partners).get(&peer)?;
-        if !self.has_had_holdings.load(Ordering::Acquire) {
-            return None;
-        }
+    /// Gives a partner the writes to shared maps that it may lack.
+    async fn deliver_writes(&self, peer: MemberId, time: Duration) {
+        let known = lock(&self.partners).get(&peer).copied();
+        let Some((instance, through)) = known.filter(|_| self.has_had_holdings()) else { return };
         let Ok(Some(change)) = timeout(time, self.store.deliver_to(peer, through)).await else {
-            return self
-                .shared
-                .directory
-                .get(&peer)
-                .filter(|it| it.is_live())
-                .map(|it| it.name().clone());
+            if let Some(peer) = self.shared.members().shared(peer).filter(|it| takes_keys(it)) {
+                // Not a `Problem`: the writes still spread.
+                tracing::event!(
+                    parent: &self.span,
+                    Level::WARN,
+                    member = %peer.name(),
+                    "{} may take keys before it has this node's last writes to shared maps",
+                    peer.name()
+                );
+            }
+            return;
         };
         lock(&self.partners).entry(peer).and_modify(|known| {
             if known.0 == instance {
                 known.1 = known.1.max(change);
             }
         });
-        None
     }
 }
 
@@ -351,10 +349,12 @@ impl HoldsKeys for Exchange {
                 // Hidden values go nowhere.
                 !permit.is_sure() || !permit.serves() && holdings.has_none(&|_, _| true)
             };
-            let _ = timeout(time, self.until(|| all.iter().all(has_ended).then_some(()))).await;
+            let ended = || self.until(|| all.iter().all(has_ended).then_some(()));
+            let _ = timeout(time, ended()).await;
             for holdings in &all {
                 holdings.holder().change(Rounds::end_grace);
             }
+            let _ = timeout(CANCEL_TIME.min(time / 3), ended()).await;
         })
     }
 

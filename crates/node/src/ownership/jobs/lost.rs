@@ -22,8 +22,8 @@ impl Drop for Presence {
 
 #[derive(Default)]
 pub(super) struct LostJobs {
-    /// The list has every job whose key this permit assigns elsewhere.
-    pub(super) listed_for: Option<Arc<Permit>>,
+    /// The list has every job whose key the permit with this number assigns elsewhere.
+    pub(super) listed_for: Option<u64>,
     /// The list has every job that will ever run.
     pub(super) is_final: bool,
     /// Each with the time from which nobody waits for it.
@@ -48,7 +48,7 @@ impl Holdings for Runner {
         let (history, now) = (self.holder.read(), self.holder.shared.now());
         let LostJobs { listed_for, is_final, jobs } = &mut *lock(&self.lost);
         jobs.retain(|(_, presence, until)| presence.strong_count() > 0 && now < *until);
-        (*is_final || listed_for.as_ref().is_some_and(|it| Arc::ptr_eq(it, &history.permit)))
+        (*is_final || *listed_for == Some(history.permit.number))
             && !jobs.iter().any(|(key, ..)| is_owed(&history.permit, key))
     }
 }

@@ -209,6 +209,10 @@ impl<T> Entries<T> {
         if self.is_at_home(&entry, &history) {
             *value = None;
         }
+        // Under the lock, which would otherwise pass to the next caller before `on_move` has run.
+        if value.is_none() || entry.standing().is_due() {
+            self.retire(&entry, &mut value);
+        }
         drop(value);
         self.settle(&entry);
         self.holder.changed.notify_waiters();
@@ -243,6 +247,7 @@ impl<T> Entries<T> {
             let history = self.holder.read();
             for entry in &entries {
                 let is_at_home = self.is_at_home(entry, &history);
+                lock(&entry.standing).is_lost &= !is_at_home;
                 if is_at_home && let Ok(mut value) = entry.value.try_lock() {
                     value.take_if(|value| !keep(&entry.key, value));
                 }
@@ -308,7 +313,9 @@ impl<T> Entries<T> {
         if let Some(reason) = reason {
             self.holder.shared.dropped_values[reason as usize].fetch_add(1, Ordering::Relaxed);
             *lock(&self.unlogged).entry(reason).or_default() += 1;
-            self.has_dropped.store(true, Ordering::Release);
+            if self.name.is_some() && !self.holder.read().permit.serves() {
+                self.has_dropped.store(true, Ordering::Release);
+            }
         }
         let release = || match callback {
             Some(callback) => callback(key, value),

@@ -185,9 +185,10 @@ impl<T> OwnedMap<T> {
 
     /// Waits until nobody uses the value of `key`, and takes it out of the map. `None` if there is
     /// none, or if the key was lost; the function of [`OwnedMap::on_move`] has then returned. A hidden value
-    /// is dropped. Cancel safe.
+    /// is dropped. A named map first waits for a value that may be moving to this node. Cancel safe.
     pub async fn remove(&self, key: &str) -> Option<T> {
-        let mut wait_end = None;
+        // The rounds bound the wait. Without a name, no value can arrive.
+        let mut wait_end = Some(if self.entries.name.is_some() { Time::MAX } else { Time::ZERO });
         while let Some(visit) = self.visit(key, &mut wait_end).await {
             if let Some(mut value) = visit.lock().await {
                 return value.take();

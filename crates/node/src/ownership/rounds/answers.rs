@@ -33,9 +33,13 @@ impl Rounds {
             && self.term.is_some()
             && let Some(at) = &mut peer.asked_at
         {
-            *at = self.now;
+            *at = self.now - Duration::from_micros(question.silence_us);
         }
         peer.has_gone_on &= !question.waits;
+        if question.r#override.is_some_and(|told| told.until_us > peer.overrides.heard_us) {
+            // Its reply may be older than the override.
+            peer.asking.open = None;
+        }
         self.hear_override(id, question.r#override);
     }
 
@@ -116,6 +120,8 @@ impl Rounds {
             return;
         }
         peer.overrides.heard_us = told.until_us;
+        // A release from before the override no longer holds.
+        peer.asking.owes_release |= !self.has_heard_all && peer.asking.round == self.round;
         let age = Duration::from_micros(told.age_us);
         if self.first_held_at.is_some_and(|at| self.now.since(at) >= age) {
             peer.has_gone_on = true;

@@ -127,6 +127,7 @@ impl Rounds {
             has_grace_ended: false,
             permit: Arc::new(Permit {
                 own,
+                number: 0,
                 assignment: Assignment::default(),
                 terms: Terms::default(),
             }),
@@ -207,6 +208,8 @@ impl Rounds {
         for peer in self.peers.values_mut() {
             // A question from before an outage may wait for a dead connection.
             (peer.asking.open, peer.asking.next_at, peer.asking.pause) = Default::default();
+            // The peer's wait for a question may begin only now.
+            peer.asking.silent_since = None;
         }
     }
 
@@ -255,7 +258,11 @@ impl Rounds {
         let had_ended = !is_new && peer.has_ended();
         let is_later = Version::of(member) > peer.version();
         let is_back = member.is_live() && !peer.member.is_live();
+        let served = peer.serves();
         (peer.member, peer.is_selected) = (Arc::clone(member), is_selected);
+        if served && !peer.serves() {
+            peer.asking.silent_since = None;
+        }
         if is_later || is_back {
             peer.asking.next_at = now;
         }
@@ -313,6 +320,7 @@ impl Rounds {
 
     /// Draws the consequences of the last input.
     pub(super) fn advance(&mut self) {
+        self.give_up_on_owners();
         let mut due = self.stop_waiting();
         if self.term.is_some()
             && !self.has_heard_all
@@ -392,6 +400,7 @@ impl Rounds {
 
     fn issue_permit(&mut self) {
         let (own, serves) = (self.permit.own, self.serves());
+        let steps = self.steps.len();
         let assignment = std::mem::take(&mut self.needs_assignment).then(|| self.reassign());
         let ids = |is_in: fn(&Peer) -> bool| {
             Vec::from_iter(self.peers.iter().filter(|(_, peer)| is_in(peer)).map(|(id, _)| *id))
@@ -410,7 +419,9 @@ impl Rounds {
         let assignment = assignment.flatten();
         if assignment.is_some() || terms != self.permit.terms {
             let assignment = assignment.unwrap_or_else(|| self.permit.assignment.clone());
-            self.permit = Arc::new(Permit { own, assignment, terms });
+            let number = self.permit.number
+                + u64::from(self.steps.len() > steps || terms != self.permit.terms);
+            self.permit = Arc::new(Permit { own, number, assignment, terms });
         }
     }
 
@@ -435,7 +446,8 @@ impl Rounds {
             if !peer.takes_keys() {
                 peer.asked_at = None;
             } else if has_drained || known != Some(peer.member.life().instance) {
-                peer.asked_at = self.first_held_at.filter(|_| !peer.is_old()).map(|_| self.now);
+                let has_reason = self.first_held_at.is_some() && !peer.is_old();
+                peer.asked_at = peer.asked_at.or(has_reason.then_some(self.now));
             }
             peer.has_gone_on &= !has_drained;
         }

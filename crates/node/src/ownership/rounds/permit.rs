@@ -11,6 +11,8 @@ use crate::published::drops::DropReason;
 #[derive(Clone, Debug)]
 pub(in crate::ownership) struct Permit {
     pub(super) own: MemberId,
+    /// Grows unless only the records of the owners have changed.
+    pub(in crate::ownership) number: u64,
     /// Ignores the doubt. A failed member stays in it until its verdict counts.
     pub(in crate::ownership) assignment: Assignment,
     pub(super) terms: Terms,

@@ -109,6 +109,9 @@ impl Rounds {
             kept: asking.kept,
             undecodable: asking.undecodable.clone(),
             waits,
+            silence_us: asking
+                .silent_since
+                .map_or(0, |since| self.now.as_micros().saturating_sub(since.as_micros())),
             page_bytes: if wants_page { asking.page_bytes } else { 0 },
             r#override,
             ..common.clone()

@@ -186,3 +186,37 @@ async fn a_worker_that_waits_for_more_members_gets_no_keys() {
     sleep(CALM).await;
     assert!(!jobs[1].running().is_empty() && journal.running().len() == KEYS);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_waits_for_a_member_that_it_has_never_seen_as_selected() {
+    let mut service = Service::start(1, &["a", "b"], Mode::Plain).await;
+    let since = Instant::now();
+    service.cluster.node("b").change_tags([("role", None::<&str>)]).await.unwrap();
+    sleep(SECOND / 2).await;
+    service.add("c").await;
+    assert_eq!(service.check(1, "the join").await, "ac");
+    assert_eq!(service.journal.longest_overlap(since), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_behind_a_cut_link_begins_anew_when_keys_move() {
+    for drains in [false, true] {
+        let mut service = Service::start(1, &THREE, Mode::Plain).await;
+        let node = service.add_with("d", |builder| builder.serving(Serving::Starting)).await;
+        sleep(CALM).await;
+        service.cluster.cut(["d"], ["a"]);
+        let since = Instant::now();
+        node.set_serving(Serving::Serving).await.unwrap();
+        if !drains {
+            sleep(SECOND / 2).await;
+            node.set_serving(Serving::Starting).await.unwrap();
+        }
+        sleep(SECOND * 14).await;
+        match drains {
+            true => service.cluster.node("a").set_serving(Serving::Draining).await.unwrap(),
+            false => node.set_serving(Serving::Serving).await.unwrap(),
+        }
+        service.check(1, "the move").await;
+        assert_eq!(service.journal.longest_overlap(since), Duration::ZERO, "{drains}");
+    }
+}

@@ -262,3 +262,52 @@ async fn a_call_runs_at_most_once_and_tells_whether_it_may_have_run() {
         assert!(!refused.unwrap_err().may_have_run() && began.elapsed().is_zero());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_refuses_a_page_that_arrives_after_its_own_drain() {
+    for gap_ms in (0..2_000).step_by(200) {
+        let cluster = settled(3).await;
+        let maps = ["n0", "n1", "n2"].map(|name| named::<u64>(cluster.node(name)).0);
+        fill(&maps.each_ref(), 100).await;
+        cluster.delay(SECOND * 3 / 10, ["n0"], ["n1"]);
+        cluster.node("n0").set_serving(Serving::Draining).await.unwrap();
+        sleep(SECOND * gap_ms / 1_000).await;
+        cluster.node("n1").set_serving(Serving::Draining).await.unwrap();
+        sleep(SECOND * 5).await;
+        assert_filled(&[&maps[2]], 100).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_finds_a_successor_whose_record_is_on_its_way() {
+    let mut cluster = settled(1).await;
+    let node = cluster.add("n1", |it| it.serving(Serving::Starting)).await;
+    let [first, second] = ["n0", "n1"].map(|name| named::<u64>(cluster.node(name)).0);
+    sleep(SECOND * 5).await;
+    fill(&[&first], 10).await;
+    cluster.delay(SECOND / 5, ["n1"], ["n0"]);
+    node.set_serving(Serving::Serving).await.unwrap();
+    assert!(cluster.node("n0").leave(SECOND * 33).await.values_moved);
+    assert_filled(&[&second], 10).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn remove_waits_for_a_moving_value_and_an_earlier_drop_fails_no_leave() {
+    let mut cluster = settled(1).await;
+    let (first, outdated) = named::<u64>(cluster.node("n0"));
+    let mut guards = Vec::new();
+    for key in 0..20 {
+        guards.push(get(&first, &key.to_string(), 7).await.unwrap());
+    }
+    let (second, _) = named::<u64>(&cluster.add("n1", |it| it).await);
+    sleep(SECOND / 2).await;
+    let key = key_of(&first, "n1");
+    let (removed, ()) = tokio::join!(second.remove(&key), async {
+        sleep(SECOND * 2).await;
+        drop(guards.remove(key.parse().unwrap()));
+    });
+    sleep(SECOND * 2).await;
+    drop(guards);
+    assert!(removed == Some(7) && !outdated.lock().unwrap().is_empty());
+    assert!(cluster.node("n0").leave(SECOND * 33).await.values_moved);
+}

@@ -180,7 +180,7 @@ groups:
           description: "If its maintenance is over, run `headcount undrain` there."
 
       - alert: HeadcountAgentImpaired
-        expr: headcount_problems{kind=~"address_lost|check_not_run|congested|jobs_failing|late|overloaded|socket"} > 0
+        expr: headcount_problems{kind=~"address_lost|check_not_run|congested|jobs_failing|keys_waiting|late|overloaded|socket"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:

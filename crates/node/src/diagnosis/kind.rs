@@ -105,6 +105,7 @@ kinds! {
         NotAdmitted => "not_admitted",
         JobsFailing => "jobs_failing",
         CheckNotRun => "check_not_run",
+        KeysWaiting => "keys_waiting",
     }
     notes {
         NoSeed => "no_seed",

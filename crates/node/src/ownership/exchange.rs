@@ -22,6 +22,7 @@ use super::own_keys::OwnershipChanges;
 use super::rounds::{Outcome, Permit, Rounds};
 use crate::base::error::CallError;
 use crate::base::task::BoxedCall;
+use crate::diagnosis::ProblemKind;
 use crate::handle::Node;
 use crate::handle::leave::HoldsKeys;
 use crate::published::Shared;
@@ -165,6 +166,7 @@ impl Exchange {
     async fn ask_peers(self: Arc<Self>, holdings: Weak<dyn Holdings>, group: String) {
         let (mut calls, mut open) =
             (JoinSet::new(), BTreeMap::<(MemberId, u64), AbortHandle>::new());
+        let reporter = self.span.in_scope(|| self.shared.problems.reporter());
         loop {
             let changed = self.changed.notified();
             let ask = |rounds: &mut Rounds| {
@@ -180,9 +182,21 @@ impl Exchange {
                         calls.spawn(Arc::clone(&self).ask(peer, question, rounds.question_time())),
                     );
                 }
-                rounds.due().into_iter().chain(rounds.next_question_at()).min()
+                (
+                    rounds.due().into_iter().chain(rounds.next_question_at()).min(),
+                    rounds.overdue_peer().cloned(),
+                )
             };
-            let Some(due) = holdings.upgrade().and_then(|it| it.holder().look(ask)) else { return };
+            let Some((due, overdue)) = holdings.upgrade().and_then(|it| it.holder().look(ask))
+            else {
+                return;
+            };
+            reporter.set(overdue.map(|peer| {
+                let message =
+                    format!("its sharded keys wait for {peer}, which is live but does not answer");
+                ProblemKind::KeysWaiting
+                    .public(message, "check that the two reach each other over TCP")
+            }));
             let ended = tokio::select! {
                 biased;
                 Some(ended) = calls.join_next() => ended.ok(),

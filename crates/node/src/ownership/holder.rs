@@ -188,7 +188,7 @@ impl Holder {
 
     fn publish(&self, State { rounds, history, .. }: &mut State) {
         for peer in rounds.skipped.drain(..) {
-            // Not a `Problem`: the wait is over, and a cut link is reported by itself.
+            // Not a `Problem`: the wait is over.
             tracing::event!(
                 parent: &self.span,
                 Level::WARN,

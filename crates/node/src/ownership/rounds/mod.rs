@@ -381,7 +381,8 @@ impl Rounds {
                 .failed_at
                 .filter(|_| is_sure)
                 .map(|at| (at + lease).max(self.trusts_verdicts_at));
-            due.extend(silence_end.into_iter().chain(verdict_at));
+            let overdue_at = peer.asking.silent_since.map(|since| since + self.detection_time);
+            due.extend([overdue_at, silence_end, verdict_at].into_iter().flatten());
 
             if peer.has_ended() || self.goes_on_alone || verdict_at.is_some_and(|at| at <= now) {
                 (peer.out_since, self.needs_assignment) = (Some(now), true);

@@ -54,6 +54,13 @@ impl Rounds {
             && (asks || peer.asking.needs_confirmation || must_tell)
     }
 
+    /// A live peer that has kept this node's keys waiting for longer than a verdict takes.
+    pub(in crate::ownership) fn overdue_peer(&self) -> Option<&Name> {
+        let is_overdue = |since: Time| self.now.since(since) >= self.detection_time;
+        let mut awaited = self.peers.values().filter(|peer| self.serves() && peer.is_awaited(true));
+        Some(awaited.find(|peer| peer.asking.silent_since.is_some_and(is_overdue))?.member.name())
+    }
+
     /// When the next question is due.
     pub(in crate::ownership) fn next_question_at(&self) -> Option<Time> {
         let peers =

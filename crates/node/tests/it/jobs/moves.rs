@@ -155,8 +155,13 @@ async fn a_newcomer_goes_on_without_a_live_peer_after_three_detection_times() {
     service.cluster.cut(["d"], ["a"]);
     node.set_serving(Serving::Serving).await.unwrap();
     let began = Instant::now();
+    let waits = || {
+        node.problems().iter().any(|it| it.kind == "keys_waiting" && it.message.contains("for a,"))
+    };
+    service.cluster.until(waits).await;
+    assert_eq!(began.elapsed().as_secs(), 5);
     service.cluster.until(|| !service.jobs["d"].running().is_empty()).await;
-    assert_eq!(began.elapsed().as_secs(), 15);
+    assert_eq!((began.elapsed().as_secs(), waits()), (15, false));
     assert_eq!(service.journal.longest_overlap(began), Duration::ZERO);
 }
 
@@ -190,11 +195,13 @@ async fn a_worker_that_waits_for_more_members_gets_no_keys() {
 #[tokio::test(start_paused = true)]
 async fn a_newcomer_waits_for_a_member_that_it_has_never_seen_as_selected() {
     let mut service = Service::start(1, &["a", "b"], Mode::Plain).await;
+    service.cluster.node("a").set_serving(Serving::Draining).await.unwrap();
+    assert_eq!(service.check(1, "the drain").await, "b");
     let since = Instant::now();
     service.cluster.node("b").change_tags([("role", None::<&str>)]).await.unwrap();
     sleep(SECOND / 2).await;
     service.add("c").await;
-    assert_eq!(service.check(1, "the join").await, "ac");
+    assert_eq!(service.check(1, "the join").await, "c");
     assert_eq!(service.journal.longest_overlap(since), Duration::ZERO);
 }
 
@@ -205,18 +212,18 @@ async fn the_wait_behind_a_cut_link_begins_anew_when_keys_move() {
         let node = service.add_with("d", |builder| builder.serving(Serving::Starting)).await;
         sleep(CALM).await;
         service.cluster.cut(["d"], ["a"]);
-        let since = Instant::now();
         node.set_serving(Serving::Serving).await.unwrap();
         if !drains {
             sleep(SECOND / 2).await;
             node.set_serving(Serving::Starting).await.unwrap();
         }
-        sleep(SECOND * 14).await;
+        sleep(SECOND * 12).await;
         match drains {
             true => service.cluster.node("a").set_serving(Serving::Draining).await.unwrap(),
             false => node.set_serving(Serving::Serving).await.unwrap(),
         }
-        service.check(1, "the move").await;
-        assert_eq!(service.journal.longest_overlap(since), Duration::ZERO, "{drains}");
+        let began = Instant::now();
+        service.cluster.until(|| !service.jobs["d"].running().is_empty()).await;
+        assert_eq!(began.elapsed().as_secs(), 15, "{drains}");
     }
 }

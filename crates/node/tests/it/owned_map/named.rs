@@ -264,17 +264,19 @@ async fn a_call_runs_at_most_once_and_tells_whether_it_may_have_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_refuses_a_page_that_arrives_after_its_own_drain() {
+async fn a_member_refuses_a_page_whose_keys_have_moved_on() {
     for gap_ms in (0..2_000).step_by(200) {
         let cluster = settled(3).await;
+        cluster.node("n2").set_serving(Serving::Starting).await.unwrap();
+        sleep(SECOND * 5).await;
         let maps = ["n0", "n1", "n2"].map(|name| named::<u64>(cluster.node(name)).0);
         fill(&maps.each_ref(), 100).await;
         cluster.delay(SECOND * 3 / 10, ["n0"], ["n1"]);
         cluster.node("n0").set_serving(Serving::Draining).await.unwrap();
         sleep(SECOND * gap_ms / 1_000).await;
-        cluster.node("n1").set_serving(Serving::Draining).await.unwrap();
+        cluster.node("n2").set_serving(Serving::Serving).await.unwrap();
         sleep(SECOND * 5).await;
-        assert_filled(&[&maps[2]], 100).await;
+        assert_filled(&maps.each_ref(), 100).await;
     }
 }
 

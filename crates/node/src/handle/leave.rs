@@ -21,8 +21,7 @@ use crate::store::{Flushed, Holder};
 /// announcement.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// The announcement and the wait for late calls each keep this much, however long the steps before
-/// them take.
+/// The announcement and the wait for late calls each get this long, as far as the deadline allows.
 const STEP_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// How often a joining node looks whether it has met a host.

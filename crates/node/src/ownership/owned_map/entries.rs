@@ -172,7 +172,9 @@ impl<T> Entries<T> {
     }
 
     fn begin_visit(self: &Arc<Self>, entry: Arc<Entry<T>>) -> Visit<T> {
-        lock(&entry.standing).visits += 1;
+        let mut standing = lock(&entry.standing);
+        (standing.visits, standing.is_lost) = (standing.visits + 1, false);
+        drop(standing);
         Visit { entries: Arc::clone(self), entry, has_lapsed: AtomicBool::new(false) }
     }
 
@@ -247,7 +249,6 @@ impl<T> Entries<T> {
             let history = self.holder.read();
             for entry in &entries {
                 let is_at_home = self.is_at_home(entry, &history);
-                lock(&entry.standing).is_lost &= !is_at_home;
                 if is_at_home && let Ok(mut value) = entry.value.try_lock() {
                     value.take_if(|value| !keep(&entry.key, value));
                 }

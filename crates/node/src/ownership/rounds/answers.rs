@@ -121,7 +121,8 @@ impl Rounds {
         }
         peer.overrides.heard_us = told.until_us;
         // A release from before the override no longer holds.
-        peer.asking.owes_release |= !self.has_heard_all && peer.asking.round == self.round;
+        peer.asking.owes_release |=
+            !self.has_heard_all && !peer.is_out() && peer.asking.round == self.round;
         let age = Duration::from_micros(told.age_us);
         if self.first_held_at.is_some_and(|at| self.now.since(at) >= age) {
             peer.has_gone_on = true;

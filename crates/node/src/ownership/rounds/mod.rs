@@ -22,8 +22,8 @@
 //! 8. Each message says when its sender last held keys without the receiver: after a verdict, alone, or
 //!    before it knew that process. If that is not before the receiver first held keys, the receiver is
 //!    *overridden*, and all its values are outdated.
-//! 9. Entries whose live owner has not asked for 2 D are outdated. An asker goes on without a live peer
-//!    only after 3 D, so the giver has given up first.
+//! 9. Entries are outdated once their live owner has not asked, or has had no reply, for 2 D. An asker goes
+//!    on without a live peer only after 3 D, so the giver has given up first.
 //! 10. A leave, a proven crash or an unknown service replaces a release. So does a verdict, but not within
 //!     D of the node's own return, because its verdicts are then those of a minority. With a required
 //!     quorum, a verdict counts only after D, when the leases of both sides have ended.
@@ -261,7 +261,7 @@ impl Rounds {
         let served = peer.serves();
         (peer.member, peer.is_selected) = (Arc::clone(member), is_selected);
         if served && !peer.serves() {
-            peer.asking.silent_since = None;
+            peer.drained_at = now;
         }
         if is_later || is_back {
             peer.asking.next_at = now;
@@ -392,7 +392,14 @@ impl Rounds {
                 continue;
             }
             lost.push((peer.is_selected, peer.asking.is_unheard));
+            // The keys of a later drain get the whole wait.
+            let drain_wait_end = peer.drained_at + patience;
+            let (is_draining, empty) = (peer.is_draining() && now < drain_wait_end, peer.empty);
             peer.stop_waiting();
+            if is_draining {
+                (peer.empty, peer.asking.silent_since) = (empty, Some(peer.drained_at));
+                due.push(drain_wait_end);
+            }
         }
         lost.into_iter()
             .for_each(|(is_selected, is_unheard)| self.lose_peer(is_selected, is_unheard));
@@ -444,9 +451,11 @@ impl Rounds {
         self.has_grace_ended &= !serves;
         for peer in self.peers.values_mut() {
             let known = old.get(peer.member.name()).map(|it| it.life().instance);
-            if !peer.takes_keys() {
-                peer.asked_at = None;
-            } else if has_drained || known != Some(peer.member.life().instance) {
+            let is_new = known != Some(peer.member.life().instance);
+            if !peer.takes_keys() || serves && peer.asks_for_drain && !is_new {
+                (peer.asked_at, peer.asks_for_drain) = (None, false);
+            } else if has_drained || is_new {
+                peer.asks_for_drain = !is_new && peer.asked_at.is_none();
                 let has_reason = self.first_held_at.is_some() && !peer.is_old();
                 peer.asked_at = peer.asked_at.or(has_reason.then_some(self.now));
             }

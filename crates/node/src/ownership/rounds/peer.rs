@@ -37,6 +37,8 @@ pub(super) struct Peer {
     pub(super) claim: Option<Version>,
     /// The last version at which it took no keys, and had no entry.
     pub(super) empty: Option<Version>,
+    /// When this node last saw it stop serving.
+    pub(super) drained_at: Time,
     pub(super) failed_at: Option<Time>,
     /// Since when this node goes on without it: after its end or its verdict, or alone.
     pub(super) out_since: Option<Time>,
@@ -44,6 +46,8 @@ pub(super) struct Peer {
     pub(super) asking: Asking,
     /// While it may need entries of this node: its last question, or when it got a reason to ask.
     pub(super) asked_at: Option<Time>,
+    /// Only this node's drain has given it that reason.
+    pub(super) asks_for_drain: bool,
     /// The number of its last question.
     pub(super) last_number: u64,
     /// It may hold keys without having asked this node.
@@ -101,11 +105,13 @@ impl Peer {
             is_selected: false,
             claim: None,
             empty: None,
+            drained_at: Time::ZERO,
             failed_at: None,
             out_since: None,
             overrides: Overrides { own: held_at, ..Overrides::default() },
             asking: Asking::default(),
             asked_at: None,
+            asks_for_drain: false,
             last_number: 0,
             has_gone_on: false,
         }

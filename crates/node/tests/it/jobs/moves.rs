@@ -210,6 +210,8 @@ async fn the_wait_behind_a_cut_link_begins_anew_when_keys_move() {
     for drains in [false, true] {
         let mut service = Service::start(1, &THREE, Mode::Plain).await;
         let node = service.add_with("d", |builder| builder.serving(Serving::Starting)).await;
+        // So many that some go from `a` to `d` in the drain.
+        service.set_keys(4 * KEYS);
         sleep(CALM).await;
         service.cluster.cut(["d"], ["a"]);
         node.set_serving(Serving::Serving).await.unwrap();
@@ -223,7 +225,24 @@ async fn the_wait_behind_a_cut_link_begins_anew_when_keys_move() {
             false => node.set_serving(Serving::Serving).await.unwrap(),
         }
         let began = Instant::now();
-        service.cluster.until(|| !service.jobs["d"].running().is_empty()).await;
+        let has_its_keys = || {
+            !service.jobs["d"].running().is_empty() && service.journal.running().len() == 4 * KEYS
+        };
+        service.cluster.until(has_its_keys).await;
         assert_eq!(began.elapsed().as_secs(), 15, "{drains}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_drains_again_and_again_behind_a_cut_link_does_not_extend_the_wait() {
+    let mut service = Service::start(1, &THREE, Mode::Plain).await;
+    let node = service.add_with("d", |builder| builder.serving(Serving::Starting)).await;
+    sleep(CALM).await;
+    service.cluster.cut(["d"], ["a"]);
+    node.set_serving(Serving::Serving).await.unwrap();
+    for serving in [Serving::Draining, Serving::Serving].repeat(2) {
+        service.cluster.node("a").set_serving(serving).await.unwrap();
+        sleep(SECOND * 4).await;
+    }
+    assert!(!service.jobs["d"].running().is_empty());
 }

@@ -313,3 +313,21 @@ async fn remove_waits_for_a_moving_value_and_an_earlier_drop_fails_no_leave() {
     assert!(removed == Some(7) && !outdated.lock().unwrap().is_empty());
     assert!(cluster.node("n0").leave(SECOND * 33).await.values_moved);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_was_undone_does_not_shorten_the_next_one() {
+    let cluster = settled(2).await;
+    let maps = ["n0", "n1"].map(|name| named::<u64>(cluster.node(name)).0);
+    fill(&maps.each_ref(), 20).await;
+    let node = cluster.node("n0");
+    cluster.cut(["n0"], ["n1"]);
+    node.set_serving(Serving::Draining).await.unwrap();
+    sleep(SECOND / 100).await;
+    node.set_serving(Serving::Serving).await.unwrap();
+    cluster.heal();
+    sleep(SECOND * 98 / 10).await;
+    cluster.delay(SECOND / 5, ["n0", "n1"], ["n0", "n1"]);
+    node.set_serving(Serving::Draining).await.unwrap();
+    sleep(SECOND * 5).await;
+    assert_filled(&[&maps[1]], 20).await;
+}

@@ -61,7 +61,10 @@ impl Holder {
         changed: Arc<Notify>,
         requester: Arc<Requester>,
     ) -> Holder {
-        let rounds = Rounds::new(changes.own(), changes.requires_quorum());
+        let mut rounds = Rounds::new(changes.own(), changes.requires_quorum());
+        if !has_values {
+            rounds.expect_entries();
+        }
         let permit = Arc::clone(rounds.permit());
         let history =
             Arc::new(History { permit, term: None, first: 0, steps: Vec::new(), has_ended: false });

@@ -209,6 +209,7 @@ impl World {
         self.hosts.borrow_mut()[host].process = Some(Rc::clone(&process));
         self.hosts.borrow_mut()[host].is_changing = false;
         doubts::started(self, &process, disk.is_some());
+        moves::started(self, &process);
         facts::clear_missing(self, &name);
         calls::serve(self, &process);
         maps::await_complete(self, &process);

@@ -20,6 +20,7 @@ use crate::hosts::Process;
 use crate::members::is_host;
 use crate::owned::KEYS;
 use crate::settle::Difference;
+use crate::setup::Seeds;
 use crate::world::{World, at_once, ensure};
 use crate::wrong::Wrong;
 
@@ -96,6 +97,13 @@ impl Truth {
     }
 }
 
+/// A process without another seed starts a cluster, and takes every key until its peers find it.
+pub(crate) fn started(world: &World, process: &Process) {
+    let is_founder = matches!(world.setup.seeds, Seeds::Fixed(_))
+        && process.seeds.iter().all(|seed| *seed == process.node.address());
+    world.moves.borrow_mut().is_graceful &= !is_founder;
+}
+
 pub(crate) fn begin_calm(world: &World) {
     let truth = &mut *world.moves.borrow_mut();
     (truth.is_graceful, truth.is_excused) = (true, false);
@@ -121,7 +129,11 @@ fn follow_faults(world: &World, running: &[Rc<Process>], truth: &mut Truth) {
     }
     truth.cuts = cuts;
     truth.is_graceful &= world.is_calm.get();
-    if !truth.is_graceful {
+    // Hidden values are outdated if a peer ends before it replies.
+    let hides = |it: &Rc<Process>| {
+        it.moves.as_ref().is_some_and(|it| !it.counts.is_empty() && it.counts.owner("").is_none())
+    };
+    if !truth.is_graceful || running.iter().any(hides) {
         truth.is_protected = Default::default();
     }
 }

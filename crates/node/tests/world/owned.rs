@@ -7,7 +7,7 @@ use std::future::ready;
 use std::rc::Rc;
 
 use headcount::ownership::OwnedMap;
-use headcount::{Doubt, Event, Name, Node};
+use headcount::{Doubt, Event, Name, Node, Status};
 use tokio::time::Instant;
 
 use crate::SECOND;
@@ -76,6 +76,16 @@ pub(crate) fn access_all(world: &World, running: &[Rc<Process>]) {
     for viewer in running.iter().filter(|_| world.setup.has_owned_map) {
         if matches!(viewer.node.doubt(), Some(Doubt::Excluded | Doubt::Joining)) {
             contest_all(viewer);
+        }
+        // Hidden values are outdated if a peer fails before it replies.
+        if viewer.node.members().other_hosts().any(|it| it.status() == Status::Failed)
+            && let Some(state) = &viewer.owned
+        {
+            for key in &mut state.borrow_mut().keys {
+                if key.hold.as_ref().is_some_and(|hold| now - hold.at > 2 * SAMPLE) {
+                    key.contested = Some(now);
+                }
+            }
         }
         let assignment = &viewer.members.borrow().assignment;
         for (index, owner) in

@@ -17,6 +17,7 @@ use crate::base::task::message_of;
 use crate::ownership::history::{Fate, History};
 use crate::ownership::holder::Holder;
 use crate::ownership::lock;
+use crate::ownership::rounds::Rounds;
 use crate::published::drops::DropReason;
 
 /// With a million keys, a pass handles one shard in about a millisecond.
@@ -39,6 +40,7 @@ pub(super) struct Entries<T> {
     unlogged: Mutex<BTreeMap<DropReason, u64>>,
     /// Whether a value was dropped since this node last served.
     pub(super) has_dropped: AtomicBool,
+    has_loaded: AtomicBool,
 }
 
 pub(super) struct Entry<T> {
@@ -150,8 +152,8 @@ impl<T> Drop for Visit<T> {
 impl<T> Entries<T> {
     pub(super) fn new(holder: Holder, name: Option<String>) -> Entries<T> {
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
-        let (on_move, on_outdated, unlogged, has_dropped) = Default::default();
-        Entries { holder, name, shards, on_move, on_outdated, unlogged, has_dropped }
+        let (on_move, on_outdated, unlogged, has_dropped, has_loaded) = Default::default();
+        Entries { holder, name, shards, on_move, on_outdated, unlogged, has_dropped, has_loaded }
     }
 
     fn shard(&self, key: &str) -> &Shard<T> {
@@ -191,6 +193,12 @@ impl<T> Entries<T> {
                 if history.permit.uses_values() && !self.follow(entry, &history).is_sent =>
             {
                 Arc::clone(entry)
+            }
+            None if history.permit.is_free(key) && !self.has_loaded.load(Ordering::Acquire) => {
+                drop(shard);
+                self.holder.change(Rounds::expect_entries);
+                self.has_loaded.store(true, Ordering::Release);
+                return self.visit_owned(key);
             }
             None if history.permit.is_free(key) => {
                 let entry = Entry::new(key, None, &history);

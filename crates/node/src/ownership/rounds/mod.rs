@@ -88,7 +88,9 @@ pub(super) struct Rounds {
     round_began: Time,
     has_heard_all: bool,
     first_held_at: Option<Time>,
+    /// Unset while there has been no entry, because no peer's value can then have missed a write.
     held_at: Option<Time>,
+    has_had_entry: bool,
     last_number: u64,
     has_sought_successor: bool,
     has_grace_ended: bool,
@@ -122,6 +124,7 @@ impl Rounds {
             has_heard_all: false,
             first_held_at: None,
             held_at: None,
+            has_had_entry: false,
             last_number: 0,
             has_sought_successor: false,
             has_grace_ended: false,
@@ -340,10 +343,15 @@ impl Rounds {
         self.due = due.into_iter().filter(|at| *at > self.now).min();
     }
 
+    /// Call it before the first entry is made.
+    pub(super) fn expect_entries(&mut self) {
+        self.has_had_entry = true;
+    }
+
     fn note_holding(&mut self) {
         if self.has_heard_all && self.serves() {
             self.first_held_at.get_or_insert(self.now);
-            self.held_at = Some(self.now);
+            self.held_at = self.has_had_entry.then_some(self.now);
         }
     }
 

@@ -174,6 +174,7 @@ impl Rounds {
             }
         }
 
+        self.has_had_entry |= keeps_page;
         let asking = &mut peer.asking;
         let is_refused = has_page && !keeps_page;
         asking.pause = if is_refused {

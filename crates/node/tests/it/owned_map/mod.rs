@@ -141,8 +141,8 @@ async fn a_join_moves_only_the_keys_of_the_new_member_and_a_drain_the_rest() {
 #[tokio::test(start_paused = true)]
 async fn a_stall_drops_the_values_without_a_move_also_one_that_is_in_use_or_loading() {
     let (mut cluster, map, moved) = map_among(3).await;
-    let _stand_ins =
-        ["n1", "n2"].map(|it| cluster.node(it).watch_ownership(|_| true).into_map::<u64>());
+    let stand_in = cluster.node("n1").watch_ownership(|_| true).into_map();
+    get(&stand_in, &key_of(&map, "n1"), 0).await.unwrap();
     let owned =
         (0..).map(|key| key.to_string()).filter(|key| map.owner(key).unwrap().name() == "n0");
     let [idle, used, loading] = &owned.take(3).collect::<Vec<_>>()[..] else { unreachable!() };

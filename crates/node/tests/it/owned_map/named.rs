@@ -331,3 +331,17 @@ async fn a_drain_that_was_undone_does_not_shorten_the_next_one() {
     sleep(SECOND * 5).await;
     assert_filled(&[&maps[1]], 20).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn peers_that_have_gone_on_without_a_value_outdate_none() {
+    let mut cluster = settled(3).await;
+    let [(map, outdated), _others @ ..] =
+        ["n0", "n1", "n2"].map(|name| named::<u64>(cluster.node(name)));
+    let key = key_of(&map, "n0");
+    get(&map, &key, 1).await.unwrap();
+    cluster.freeze("n0").await;
+    sleep(SECOND * 8).await;
+    cluster.thaw("n0");
+    sleep(SECOND * 20).await;
+    assert!(outdated.lock().unwrap().is_empty() && *get(&map, &key, 2).await.unwrap() == 1);
+}

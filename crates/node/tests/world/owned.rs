@@ -78,7 +78,7 @@ pub(crate) fn access_all(world: &World, running: &[Rc<Process>]) {
             contest_all(viewer);
         }
         // Hidden values are outdated if a peer fails before it replies.
-        if viewer.node.members().other_hosts().any(|it| it.status() == Status::Failed)
+        if viewer.node.members().iter().any(|it| is_host(it) && it.status() == Status::Failed)
             && let Some(state) = &viewer.owned
         {
             for key in &mut state.borrow_mut().keys {

@@ -210,7 +210,7 @@ async fn the_wait_behind_a_cut_link_begins_anew_when_keys_move() {
     for drains in [false, true] {
         let mut service = Service::start(1, &THREE, Mode::Plain).await;
         let node = service.add_with("d", |builder| builder.serving(Serving::Starting)).await;
-        // So many that some go from `a` to `d` in the drain.
+        // With this many keys, some go from `a` to `d` in the drain.
         service.set_keys(4 * KEYS);
         sleep(CALM).await;
         service.cluster.cut(["d"], ["a"]);

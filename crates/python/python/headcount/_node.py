@@ -184,8 +184,8 @@ class Node(BaseNode):
         A job that raises or returns is logged, and starts again after a pause that doubles from 0.1 to 30 seconds. A
         job that is done for good awaits `Job.stopping`. When a key moves in a join, a drain or a leave, its job gets
         `Job.stopping`, and is cancelled after `grace`, or after 3 seconds if that is sooner. The key's next owner waits
-        until the task has ended, or for a second more, and has its writes to shared maps. This is not a lock: in a doubt
-        or after a partition, a job is cancelled at once, and may take further steps before the cancellation arrives.
+        until the task has ended, or for a second more, and has its writes to shared maps. This is not a lock: in a
+        doubt or after a partition, a job is cancelled at once, and may take further steps before that arrives.
 
         Leaving the block in any way signals `Job.stopping`, and cancels the jobs that still run after `grace`. A
         cancellation during the grace ends the grace. The block's exit, and a key's next job on this node, wait until a

@@ -7,7 +7,7 @@ use std::future::ready;
 use std::rc::Rc;
 
 use headcount::ownership::OwnedMap;
-use headcount::{Doubt, Event, Name, Node, Status};
+use headcount::{Doubt, Event, Member, Name, Node, Status};
 use tokio::time::Instant;
 
 use crate::SECOND;
@@ -77,8 +77,11 @@ pub(crate) fn access_all(world: &World, running: &[Rc<Process>]) {
         if matches!(viewer.node.doubt(), Some(Doubt::Excluded | Doubt::Joining)) {
             contest_all(viewer);
         }
-        // Hidden values are outdated if a peer fails before it replies.
-        if viewer.node.members().iter().any(|it| is_host(it) && it.status() == Status::Failed)
+        // Hidden values are outdated if a peer fails before it replies, or stays silent.
+        let links = world.links.borrow();
+        let is_cut = |host: usize| links[viewer.host][host].cut || links[host][viewer.host].cut;
+        let has_failed = |it: &Member| is_host(it) && it.status() == Status::Failed;
+        if ((0..links.len()).any(is_cut) || viewer.node.members().iter().any(has_failed))
             && let Some(state) = &viewer.owned
         {
             for key in &mut state.borrow_mut().keys {

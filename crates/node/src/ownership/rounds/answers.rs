@@ -127,9 +127,10 @@ impl Rounds {
         if self.first_held_at.is_some_and(|at| self.now.since(at) >= age) {
             peer.has_gone_on = true;
             self.steps.push(Step::Outdated(DropReason::Overridden));
-            if self.has_heard_all {
-                self.begin_round();
-            }
+        }
+        // Also after an earlier override, because the peer may still have the values from then.
+        if self.has_heard_all {
+            self.begin_round();
         }
     }
 }

@@ -6,7 +6,7 @@ use std::future::{pending, ready};
 use std::sync::{Arc, Mutex};
 
 use headcount::ownership::OwnedMap;
-use headcount::testing::Cluster;
+use headcount::testing::{Cluster, Network};
 use headcount::{Bytes, Node, Serving};
 use prometheus_client::registry::Registry;
 use serde::de::DeserializeOwned;
@@ -344,4 +344,23 @@ async fn peers_that_have_gone_on_without_a_value_outdate_none() {
     cluster.thaw("n0");
     sleep(SECOND * 20).await;
     assert!(outdated.lock().unwrap().is_empty() && *get(&map, &key, 2).await.unwrap() == 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_has_begun_alone_fetches_the_values_of_an_idle_peer() {
+    let network = Network::new(0);
+    let start = async |host: u8| {
+        let transport = network.bind(([127, 0, 0, host], 7_946).into());
+        Node::builder("test").name(format!("n{host}")).start_on(transport).await.unwrap()
+    };
+    let (peer, node) = (start(1).await, start(2).await);
+    sleep(SECOND * 20).await;
+    let (first, _) = named::<u64>(&peer);
+    fill(&[&first], 20).await;
+    sleep(SECOND / 100).await;
+    let (second, _) = named::<u64>(&node);
+    assert!(second.owner("").is_some());
+    assert!(node.join([peer.address()], SECOND).await.joined());
+    sleep(SECOND).await;
+    assert_filled(&[&first, &second], 20).await;
 }

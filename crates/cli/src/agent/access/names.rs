@@ -1,7 +1,8 @@
 //! The names of users, which may come from a directory server that is slow or silent.
 //!
 //! A name is looked up for each request, because a dynamic user of systemd exists only while its
-//! service runs. If the lookup fails or is slow, the user's last known name counts.
+//! service runs. If the lookup fails, is slow or finds nothing, the user's last known name counts. If
+//! another source follows a silent directory server, the C library reports that there is no such user.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -56,7 +57,8 @@ impl Names {
             let _ = timeout(DEADLINE, lookup.wait_for(Option::is_some)).await;
         }
         let answer = lookup.borrow().clone().unwrap_or(Err(NoAnswer::Source));
-        answer.or_else(|failure| self.last(id).map(Some).ok_or(failure))
+        // A successful lookup has replaced the last name.
+        self.last(id).map(Some).map_or(answer, Ok)
     }
 
     fn begin(&self, id: u32) -> (Instant, watch::Receiver<Option<Answer>>) {
@@ -67,10 +69,8 @@ impl Names {
             let answer = spawn_blocking(move || look_up(id)).await.unwrap_or(Err(NoAnswer::Agent));
             let mut known = names.lock();
             known.running.remove(&id);
-            match &answer {
-                Ok(Some(name)) => _ = known.last.insert(id, name.clone()),
-                Ok(None) => _ = known.last.remove(&id),
-                Err(_) => {}
+            if let Ok(Some(name)) = &answer {
+                known.last.insert(id, name.clone());
             }
             sender.send_replace(Some(answer));
         });

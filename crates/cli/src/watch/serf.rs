@@ -62,8 +62,12 @@ fn events(selection: &Selection, handled: &Members) -> BTreeMap<Event, Vec<Membe
     }
     for member in &difference.changed {
         let old = handled.get(&member.view.name);
-        // Serf's updates change only tags, so handlers expect a new address to come with a join.
-        if old.is_some_and(|old| old.view.address.ip() != member.view.address.ip()) {
+        // Handlers expect a new address, or a new process's port in a tag, to come with a join.
+        let is_new = |Member { view: old, .. }: &Member| {
+            old.address.ip() != member.view.address.ip()
+                || old.generation != member.view.generation && old.tags != member.view.tags
+        };
+        if old.is_some_and(is_new) {
             add(Event::Leave, old);
             add(Event::Join, Some(member));
         } else {
@@ -112,5 +116,17 @@ mod tests {
             (Event::Update, "d\t127.0.0.1\tapi\tnote=x\\ty\\nz,role=api\n"),
         ];
         assert_eq!(runs.collect::<Vec<_>>(), expected.map(|(event, it)| (event, it.to_owned())));
+    }
+
+    #[test]
+    fn a_new_process_is_a_leave_and_a_join_only_if_its_tags_have_changed() {
+        let before = select(vec![member("a", "alive")]);
+        let mut restarted = member("a", "alive");
+        restarted.generation += 1;
+        let kinds =
+            |member| Vec::from_iter(events(&select(vec![member]), &before.members).into_keys());
+        assert_eq!(kinds(restarted.clone()), [Event::Update]);
+        restarted.tags.insert("port".into(), "8002".into());
+        assert_eq!(kinds(restarted), [Event::Leave, Event::Join]);
     }
 }

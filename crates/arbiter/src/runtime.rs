@@ -29,7 +29,9 @@ impl AsyncRuntime for Runtime {
 
     /// The shortest timeout of openraft is two heartbeats.
     fn timeout<R, F: Future<Output = R> + Send>(time: Duration, future: F) -> Self::Timeout<R, F> {
-        Tokio::timeout(time.saturating_mul(CALL_HEARTBEATS), future)
+        // Only openraft's wait for its core to stop, after a dropped reply, has no result.
+        let is_call = size_of::<R>() > 0;
+        Tokio::timeout(if is_call { time.saturating_mul(CALL_HEARTBEATS) } else { time }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(
@@ -65,5 +67,23 @@ impl AsyncRuntime for Runtime {
 
     fn oneshot<T: Send>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
         Tokio::oneshot()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_timeout_of_a_call_is_stretched() {
+        let (began, second) = (Instant::now(), Duration::from_secs(1));
+        assert!(Runtime::timeout(second, pending::<()>()).await.is_err());
+        assert_eq!(began.elapsed(), second);
+        assert!(Runtime::timeout(second, pending::<Result<u64, ()>>()).await.is_err());
+        assert_eq!(began.elapsed(), second * (1 + CALL_HEARTBEATS));
     }
 }

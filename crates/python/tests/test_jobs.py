@@ -348,6 +348,9 @@ async def test_a_job_whose_wait_for_always_has_its_result_ends_with_its_key(node
         while not may_end:
             queue.put_nowait(1)
             await asyncio.wait_for(queue.get(), 5)
+            # From 3.12 on, `wait_for` does not yield if it has its result, so this loop would block the event loop.
+            if sys.version_info >= (3, 12):
+                await asyncio.sleep(0)
 
     async with node.run_jobs(["job"], work, tags={}, grace=0) as jobs:
         await until(jobs.running)

@@ -260,3 +260,44 @@ fn no_flag_variable_or_key_of_the_file_quotes_a_misplaced_secret() {
         }
     }
 }
+
+#[test]
+fn a_ticket_is_not_made_with_a_seed_that_can_never_resolve() {
+    for (seed, cause) in [
+        ("dnssrv+_gossip._tcp.logs.test", "--seed-command"),
+        ("_gossip._tcp.logs.test", "SRV records"),
+        ("logs..test", "empty part"),
+        ("logs*.test", "no host name contains"),
+        ("10.0.0.300", "no valid IP address"),
+    ] {
+        assert_refused(&["ticket", "--new", "--seed", seed], &[cause]);
+    }
+    for seed in ["my_host.test", "10.0.0.1", "[::1]:7946"] {
+        assert_eq!(headcount(&["ticket", "--new", "--seed", seed]).code, Some(0), "{seed}");
+    }
+}
+
+#[test]
+fn the_state_file_can_be_turned_off_and_that_of_another_cluster_names_the_next_step() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let agent = |arguments: &[&str]| {
+        let mut command = program_command();
+        command.current_dir(&folder).args(["agent", "--name", "a", "--bind", "127.0.0.1:0"]);
+        command.args(["--http", "127.0.0.1:0", "--socket", "off"]).args(arguments);
+        command
+    };
+    for (state, is_written) in [("off", false), ("./off", true)] {
+        let mut running = Agent::spawn("a", agent(&["--state", state]));
+        running.signal("TERM");
+        assert!(running.wait().success());
+        assert_eq!(folder.path().join("off").exists(), is_written);
+    }
+    for (arguments, step) in [
+        (&["--state", "off"][..], "write ./off"),
+        (&["--state", "./off", "--cluster", "renamed"], "docker compose down"),
+    ] {
+        let refused = agent(arguments).output().expect("it runs");
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(refused.status.code() == Some(2) && error.contains(step), "{error}");
+    }
+}

@@ -183,6 +183,8 @@ fn remedy(error: &SeedError, cause: Option<Cause>) -> &'static str {
     }
 }
 
+const REWRITE: &str = "write a host name or an IP address, with an optional port";
+
 /// The problem of a seed, given as `host:port`, whose lookup has failed.
 pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
     if let Some((message, remedy)) = port_as_host(seed) {
@@ -194,17 +196,10 @@ pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
     }
 
     let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host);
-    let rewrite = "write a host name or an IP address, with an optional port";
-    let is_odd = |c: &char| !c.is_ascii_alphanumeric() && !"-_.".contains(*c);
-    let (message, remedy) = if is_srv(host) {
-        let remedy = "use a name that has A or AAAA records, or a --seed-command that prints the targets of the records";
-        (format!("{seed:?} names SRV records, which this node does not look up"), remedy)
-    } else if host.contains(':') || host.chars().all(|c| c.is_ascii_digit() || c == '.') {
-        (format!("{seed:?} is no valid IP address"), rewrite)
-    } else if let Some(odd) = host.chars().find(is_odd) {
-        (format!("{seed:?} cannot resolve, because no host name contains {odd:?}"), rewrite)
-    } else if host.starts_with('.') || host.contains("..") {
-        (format!("{seed:?} cannot resolve, because the name has an empty part"), rewrite)
+    let (message, remedy) = if let Some(fault) = impossible_seed(seed) {
+        fault
+    } else if host.contains(':') || is_numeric(host) {
+        (format!("{seed:?} is no valid IP address"), REWRITE)
     } else {
         let remedy = "check the name and the name server. In Kubernetes, a headless service needs \
                       `publishNotReadyAddresses: true`, or its name resolves only once a pod is ready, and the first \
@@ -212,6 +207,34 @@ pub(crate) fn unresolved_seed(seed: &str, error: &str) -> Problem {
         (error.to_owned(), remedy)
     };
     ProblemKind::SeedUnresolved.private(format!("the seed {message}"), remedy)
+}
+
+/// Why a seed, given as `host:port`, can never resolve, and the remedy.
+pub fn impossible_seed(seed: &str) -> Option<(String, &'static str)> {
+    let host = seed.rsplit_once(':').map_or(seed, |(host, _)| host);
+    let is_odd = |c: &char| !c.is_ascii_alphanumeric() && !"-_.".contains(*c);
+    let parts = Vec::from_iter(host.split('.'));
+    Some(if is_srv(host) {
+        let remedy = "use a name that has A or AAAA records, or a --seed-command that prints the targets of the records";
+        (format!("{seed:?} names SRV records, which this node does not look up"), remedy)
+    } else if host.contains(':') {
+        return None;
+    } else if is_numeric(host) {
+        // The C library also takes shorter forms, such as 127.1.
+        let is_invalid =
+            parts.len() > 4 || parts.len() == 4 && parts.iter().any(|it| it.parse::<u8>().is_err());
+        is_invalid.then(|| (format!("{seed:?} is no valid IP address"), REWRITE))?
+    } else if let Some(odd) = host.chars().find(is_odd) {
+        (format!("{seed:?} cannot resolve, because no host name contains {odd:?}"), REWRITE)
+    } else if host.starts_with('.') || host.contains("..") {
+        (format!("{seed:?} cannot resolve, because the name has an empty part"), REWRITE)
+    } else {
+        return None;
+    })
+}
+
+fn is_numeric(host: &str) -> bool {
+    host.chars().all(|c| c.is_ascii_digit() || c == '.')
 }
 
 /// Whether a name has the form `_service._tcp.domain`, or a prefix with which other programs ask

@@ -55,8 +55,9 @@ fn check_paths(next: &Options) -> Result<(), Failure> {
     let lacks_folder = |path: &Path| {
         path.parent().is_some_and(|folder| !folder.as_os_str().is_empty() && !folder.is_dir())
     };
-    for (option, path) in [("state", &next.state), ("history", &next.history)] {
-        if path.as_deref().is_some_and(Path::is_dir) {
+    next.check_state()?;
+    for (option, path) in [("state", next.state()), ("history", next.history.as_deref())] {
+        if path.is_some_and(Path::is_dir) {
             return Err(Failure::input(option, "is a folder; name a file"));
         }
     }
@@ -72,8 +73,10 @@ fn check_paths(next: &Options) -> Result<(), Failure> {
 /// The files that the running agent has written must still belong to the agent `name` with the
 /// options `next`.
 fn check_owner(running: &Options, next: &Options, name: &str, node: &Node) -> Result<(), Failure> {
-    let files =
-        [("state", &running.state, &next.state), ("history", &running.history, &next.history)];
+    let files = [
+        ("state", running.state(), next.state()),
+        ("history", running.history.as_deref(), next.history.as_deref()),
+    ];
     for (option, old, new) in files {
         if old.is_some() && old == new && next.cluster_name() != node.cluster() {
             let problem =

@@ -126,7 +126,8 @@ async def test_a_job_starts_again_however_it_ends(node, caplog):
     await until(lambda: "has failed: ValueError" in caplog.text)
 
 
-async def test_a_job_that_loses_its_key_is_cancelled_and_not_asked_to_stop(node):
+@pytest.mark.parametrize("drains", [False, True])
+async def test_a_job_is_asked_to_stop_if_its_key_moves_and_cancelled_if_it_is_removed(node, drains):
     endings = []
 
     async def work(job):
@@ -139,9 +140,12 @@ async def test_a_job_that_loses_its_key_is_cancelled_and_not_asked_to_stop(node)
 
     async with node.run_jobs(KEYS, work, tags={}) as jobs:
         await until(lambda: jobs.running() == KEYS)
-        await node.set_serving("draining")
+        if drains:
+            await node.set_serving("draining")
+        else:
+            jobs.set_keys([])
         await until(lambda: not jobs.running())
-    assert endings == ["cancelled"] * len(KEYS)
+    assert endings == ["asked" if drains else "cancelled"] * len(KEYS)
 
 
 async def test_a_successor_waits_for_the_cancelled_task(node):

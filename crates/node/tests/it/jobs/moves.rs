@@ -74,10 +74,11 @@ fn count_positions(node: &Node, ends: &Arc<Mutex<Vec<(String, bool)>>>) -> Jobs 
         async move {
             // Too large for a datagram, so gossip is slow.
             let position = positions.get(job.key()).map_or(0, |value| value.len() / 2_000);
-            let runs = ends.lock().unwrap().iter().filter(|(key, _)| key == job.key()).count();
+            let runs =
+                ends.lock().expect("no panic").iter().filter(|(key, _)| key == job.key()).count();
             job.stopping().await;
-            positions.put(job.key(), vec![0; (runs + 1) * 2_000]).unwrap();
-            ends.lock().unwrap().push((job.key().to_owned(), position == runs));
+            positions.put(job.key(), vec![0; (runs + 1) * 2_000]).expect("it fits");
+            ends.lock().expect("no panic").push((job.key().to_owned(), position == runs));
             Outcome::Ok(())
         }
     })
@@ -122,7 +123,7 @@ async fn time_of_move(on_start: fn(&Job), deadline: Option<Duration>) -> Duratio
     let (node, began) = (cluster.node("a"), Instant::now());
     match deadline {
         Some(deadline) => _ = node.leave(deadline).await,
-        None => node.set_serving(Serving::Draining).await.unwrap(),
+        None => node.set_serving(Serving::Draining).await.expect("it runs"),
     }
     cluster.until(|| jobs[1].running().len() == KEYS).await;
     assert!(jobs[0].running().is_empty());

@@ -1,4 +1,5 @@
-//! Gives entries of the shared maps to one peer: for a writer that waits, and before a leave.
+//! Gives entries of the shared maps to one peer: for a writer that waits, before a leave, and before
+//! that peer takes sharded keys.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -116,8 +116,8 @@ impl Problem {
     /// - `old_release`: a live member runs a release that this node does not support.
     /// - `overloaded`: within the last 30 s, calls from or to this node found no room. The text
     ///   names the service.
-    /// - `parameters_differ`: two clusters have merged, or this release cannot use the cluster's
-    ///   detector, period or detection time. After a merge, at least one side reports it.
+    /// - `parameters_differ`: two clusters with members of 0.3.0 have merged, or this release
+    ///   cannot use the cluster's detector, period or detection time.
     /// - `seed_silent`: also if the seed closes the connection.
     /// - `table_full`: the member table is 70 % full.
     /// - `voters`: voters are silent, stopped, behind with their log, too slow for the shortest

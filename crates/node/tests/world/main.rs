@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 use setup::{Random, Setup};
 use steps::Step;
 use world::{Report, World};
-use wrong::{COUNTED_HISTORIES, EXPECTED, Wrong};
+use wrong::{COUNTED_HISTORIES, Wrong};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -115,18 +115,9 @@ fn random_histories_keep_every_promise() {
                 .push(format!("{wrong:?} exceeds its ceiling, first with the seed {}", seeds[0]));
         }
     }
-    // A replay of one whole history also explains an expected fault.
-    let is_replay = count == 1 && std::env::var_os(STEPS_VARIABLE).is_none();
-    let faults = found.iter().filter(|(wrong, _)| !wrong.is_limit());
-    let first = faults.min_by_key(|(wrong, _)| EXPECTED.contains(wrong));
-    if let Some((wrong, seeds)) =
-        first.filter(|it| is_replay || count > 1 && !EXPECTED.contains(it.0))
-    {
+    let is_shrunk = count == 1 && std::env::var_os(STEPS_VARIABLE).is_some();
+    if let Some((wrong, seeds)) = found.iter().find(|(wrong, _)| !is_shrunk && !wrong.is_limit()) {
         print(seeds[0], &shrink(seeds[0], *wrong, history(seeds[0], None)));
-    }
-    if count >= 5_000 {
-        let fixed = EXPECTED.iter().filter(|wrong| !found.contains_key(wrong));
-        failures.extend(fixed.map(|wrong| format!("{wrong:?} is expected, but has not occurred")));
     }
     assert!(failures.is_empty(), "{failures:#?}");
 }

@@ -3,9 +3,6 @@
 /// A ceiling counts the histories among this many.
 pub(crate) const COUNTED_HISTORIES: usize = 1_000;
 
-/// The faults of `docs/known-faults.md` that histories find. The long run fails if one is missing.
-pub(crate) const EXPECTED: &[Wrong] = &[Wrong::ParametersDiffer];
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wrong {
     /// A panic, a node that has stopped by itself, or an operation that never ends.
@@ -95,8 +92,7 @@ impl Wrong {
     /// How many of [`COUNTED_HISTORIES`] may show it: about twice as many as do.
     pub(crate) fn ceiling(self) -> usize {
         match self {
-            _ if !self.is_limit() && !EXPECTED.contains(&self) => 0,
-            Wrong::ParametersDiffer => 90,
+            _ if !self.is_limit() => 0,
             Wrong::ForgottenDeletion => 40,
             Wrong::NoCommonSeed | Wrong::SurvivorWithoutWills => 14,
             Wrong::EntrySetAside | Wrong::FoundsBesidePeerThatLeft => 6,

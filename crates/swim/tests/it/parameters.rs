@@ -135,27 +135,67 @@ fn another_detector_keeps_the_period_and_the_intervals() {
     assert_eq!(*net.engine(2).config(), Config { detector: Detector::Swim, ..own });
 }
 
+/// Adds a node whose process has started at this Unix time.
+fn add(net: &mut Net, config: &Config, started_ms: u64) {
+    let node = net.engines.len();
+    let own = identity(&name(node), address(node), started_ms, 77);
+    net.engines.push(Some(Engine::new(config.clone(), own, 9, net.now).expect("an engine")));
+}
+
 #[test]
-fn merged_clusters_report_different_parameters_until_they_are_set() {
+fn merged_clusters_take_the_older_parameters_or_in_a_tie_the_smaller() {
     let configs = [config(), lifeguard(), config().with_detection_time(SECOND * 2)];
     let pairs = configs.iter().flat_map(|a| configs.iter().map(move |b| (a, b)));
-    for ((first, second), age_s) in pairs.flat_map(|pair| [(pair, 1), (pair, 10)]) {
-        let mut net = Net::converged(2, first);
-        for node in [2, 3] {
-            let own = identity(&name(node), address(node), 1, 77);
-            net.engines
-                .push(Some(Engine::new(second.clone(), own, 9, net.now).expect("an engine")));
+    let cases = [1, 10].map(|age_s| [1, 2, 3].map(|started_ms| (age_s, started_ms)));
+    for (first, second) in pairs {
+        for (age_s, second_started_ms) in cases.concat() {
+            let mut net = Net::converged(1, first);
+            net.engines.clear();
+            for (config, started_ms) in [(first, 2), (second, second_started_ms)] {
+                (0..2).for_each(|_| add(&mut net, config, started_ms));
+            }
+            let ranks = [(2, 0), (second_started_ms, 2)];
+            let ranks = ranks.map(|(started_ms, node)| (started_ms, net.engine(node).parameters()));
+            net.join(1, 0);
+            net.join(3, 2);
+            net.run(SECOND * age_s);
+            net.join(3, 0);
+            net.run(SECOND * 60);
+            for node in 0..4 {
+                let engine = net.engine(node);
+                assert_eq!(engine.parameters(), ranks[0].min(ranks[1]).1, "{ranks:?} {age_s}");
+                assert_eq!(engine.parameter_conflict(), None);
+            }
         }
-        net.join(3, 2);
-        net.run(SECOND * age_s);
-        net.join(3, 0);
-        net.run(SECOND * 60);
-        let is_reported =
-            |net: &mut Net| (0..4).any(|node| net.engine(node).parameter_conflict().is_some());
-        assert_eq!(is_reported(&mut net), !agree(&net, 4), "{first:?} {second:?} {age_s}");
-        set(&mut net, Detector::Observers, SECOND * 5);
-        assert!(!is_reported(&mut net));
     }
+}
+
+#[test]
+fn newcomers_that_meet_each_other_first_still_take_the_parameters_of_the_first_member() {
+    let mut net = Net::converged(1, &config());
+    net.engines.clear();
+    add(&mut net, &config().with_detection_time(SECOND * 10), 1);
+    (1..5).for_each(|_| add(&mut net, &config(), 2));
+    (2..5).for_each(|node| net.join(node, 1));
+    net.run(SECOND / 10);
+    (1..5).for_each(|node| net.join(node, 0));
+    net.run(SECOND * 60);
+    assert!(agree(&net, 5));
+    assert_eq!(net.engine(4).config().detection_time, SECOND * 10);
+}
+
+#[test]
+fn an_older_process_that_never_had_a_peer_takes_the_parameters_of_the_cluster_that_it_joins() {
+    let mut net = Net::converged(1, &config());
+    net.engines.clear();
+    add(&mut net, &config().with_detection_time(SECOND * 2), 1);
+    (1..3).for_each(|_| add(&mut net, &config().with_detection_time(SECOND * 10), 2));
+    net.join(2, 1);
+    net.run(SECOND);
+    net.join(0, 1);
+    net.run(SECOND * 60);
+    assert!(agree(&net, 3));
+    assert_eq!(net.engine(0).config().detection_time, SECOND * 10);
 }
 
 #[test]

@@ -40,6 +40,7 @@ pub struct Builder {
     pub(crate) state_file: Option<PathBuf>,
     pub(crate) saves_maps: bool,
     pub(crate) takeover_note: Option<String>,
+    pub(crate) boot_id: String,
     pub(crate) keys: KeySettings,
     pub(crate) tcp_only: bool,
     pub(crate) will: Option<bool>,
@@ -85,6 +86,7 @@ impl Builder {
             state_file: None,
             saves_maps: true,
             takeover_note: None,
+            boot_id: String::new(),
             keys: KeySettings::default(),
             tcp_only: false,
             will: None,
@@ -513,6 +515,12 @@ impl Builder {
     /// This node is an agent, so the commands in its log need no `--node`.
     pub(crate) fn agent(mut self) -> Builder {
         self.is_agent = true;
+        self
+    }
+
+    /// Lets the state file keep the [overrides](crate::published::overrides) within this boot.
+    pub(crate) fn boot_id(mut self, boot_id: String) -> Builder {
+        self.boot_id = boot_id;
         self
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod catching_up;
 pub(crate) mod changes;
 pub(crate) mod group_calls;
 pub(crate) mod leave;
+mod overrides;
 mod stopping;
 mod watch;
 

@@ -7,6 +7,7 @@ pub(crate) mod drops;
 pub(crate) mod events;
 pub(crate) mod key_holders;
 pub(crate) mod lapses;
+pub(crate) mod overrides;
 pub(crate) mod pause;
 pub(crate) mod reading;
 pub(crate) mod remote_view;
@@ -16,7 +17,7 @@ pub(crate) mod state;
 pub(crate) mod voters;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 
 use self::drops::DropCounts;
 use self::key_holders::{KeyHolders, SortedMembers};
+use self::overrides::Overrides;
 use self::reading::Reading;
 use self::saves::Saves;
 use self::state::Published;
@@ -60,6 +62,9 @@ pub(crate) struct Shared {
     /// Published on request and when the node stops. The task of the state file takes it.
     pub(crate) persistent: ArcSwapOption<Persistent>,
     pub(crate) saves: Saves,
+    overrides: Mutex<Overrides>,
+    /// The overrides in the last write of the state file, whether or not it has succeeded.
+    pub(crate) attempted_overrides: watch::Sender<Option<Overrides>>,
     /// Whether the next start may restore the maps file. The state file records that.
     pub(crate) saves_maps: AtomicBool,
     pub(crate) wall: WallClock,
@@ -121,6 +126,8 @@ impl Shared {
             state: ArcSwap::from_pointee(state),
             persistent: ArcSwapOption::empty(),
             saves: Saves::default(),
+            overrides: Mutex::default(),
+            attempted_overrides: watch::Sender::new(None),
             saves_maps: AtomicBool::new(false),
             verdicts: Notify::new(),
             #[cfg(feature = "testing")]
@@ -240,5 +247,19 @@ impl Shared {
 
     pub(crate) fn ticked(&self, now: Time) {
         self.last_tick_us.store(now.as_micros(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn overrides(&self) -> MutexGuard<'_, Overrides> {
+        self.overrides.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Has the state file written if the change matters to it.
+    pub(crate) fn change_overrides(&self, change: impl FnOnce(&mut Overrides)) {
+        let mut overrides = self.overrides();
+        let before = overrides.to_save();
+        change(&mut overrides);
+        if overrides.to_save() != before {
+            self.saves.request();
+        }
     }
 }

@@ -90,6 +90,7 @@ impl StateFile {
             Ok(mut saved) if saved.version == VERSION => {
                 if saved.name != fresh.name {
                     saved.inherited = true;
+                    saved.overrides = None;
                     saved.former_name = Name::new(&saved.name).ok();
                     let note = takeover_note.map(|note| format!("; {note}")).unwrap_or_default();
                     let (old, new) = (std::mem::replace(&mut saved.name, fresh.name), &saved.name);

@@ -76,6 +76,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::presence::FormerName;
 use crate::presence::saved::SavedPeer;
 use crate::published::command::Command;
+use crate::published::overrides::Overrides;
 use crate::published::state::Published;
 use crate::published::{Persistent, Shared};
 use facts::{SavedBan, SavedFacts, SavedParameters};
@@ -148,6 +149,9 @@ pub(crate) struct Saved {
     /// Absent up to release 0.1.6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     replacements: Vec<SavedReplacement>,
+    /// Absent up to release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) overrides: Option<Overrides>,
     /// Whether the file that this process started with was written in this cluster.
     #[serde(skip)]
     is_of_cluster: bool,
@@ -234,6 +238,7 @@ impl Saved {
         let reading = shared.read();
         let Published { members, awaits_restored, departed_acks, .. } = &*reading;
         self.saves_maps = shared.saves_maps.load(Ordering::Acquire);
+        self.overrides = shared.overrides().to_save();
         if let Some(own) = members.get(&self.name) {
             self.generation = self.generation.max(own.life().generation);
         }
@@ -323,6 +328,7 @@ pub(crate) async fn keep(
             let problem = file.write(&saved).await;
             written = problem.is_none().then(|| saved.clone());
             reporter.set(problem);
+            shared.attempted_overrides.send_replace(saved.overrides.clone());
         }
 
         if stopped {

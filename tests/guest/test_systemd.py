@@ -129,6 +129,25 @@ def test_a_restart_is_no_failure_and_a_killed_agent_returns(guest, installed):
     installed.wait_until_joined()
 
 
+def test_only_a_restart_is_announced_and_only_a_crash_keeps_the_drain(guest, installed):
+    def leave_after(command):
+        guest.run(f"systemctl {command} headcount", fails=command == "restart")
+        installed.wait_for_status("left")
+        return installed.peer.members()["n3"]["tags"]
+
+    guest.run("headcount drain; headcount tag set pool=spare; systemctl kill --signal=KILL headcount")
+    eventually(lambda: installed.peer.count("failed") == 1)
+    installed.wait_until_joined()
+    assert installed.peer.members()["n3"]["serving"] == "draining"
+    assert leave_after("stop") == {"pool": "spare"}
+
+    guest.run("systemctl start headcount")
+    installed.wait_until_joined()
+    # The invalid setting keeps the agent away, so that its leave can be read.
+    guest.run(f"echo 'zoen = \"a\"' >>{CONFIG}")
+    assert leave_after("restart") == {"headcount.restart": "1"}
+
+
 def test_a_hung_agent_is_restarted(guest, installed):
     process = installed.show("MainPID")
     guest.run(f"kill -STOP {process}")

@@ -13,6 +13,9 @@ static STOPS_GRACEFULLY: Notify = Notify::const_new();
 /// The command waits in [`interrupt`].
 static STOPS_AT_INTERRUPT: AtomicBool = AtomicBool::new(false);
 
+/// The signal with which the systemd unit stops an agent that it will start again at once.
+pub(crate) const RESTART_SIGNAL: &str = "SIGQUIT";
+
 /// The signals that stop a command. After [`Signals::listen`] they no longer kill the process.
 pub(crate) struct Signals {
     interrupt: Signal,
@@ -61,7 +64,7 @@ impl Signals {
         let name = tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",
             _ = self.terminate.recv() => "SIGTERM",
-            _ = self.quit.recv() => "SIGQUIT",
+            _ = self.quit.recv() => RESTART_SIGNAL,
             _ = hangup => "SIGHUP",
         };
         // A closing terminal sends it twice, and a second signal would cut the stop short.

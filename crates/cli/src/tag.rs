@@ -49,15 +49,17 @@ pub(crate) fn unchecked(text: &str) -> Result<(String, String), String> {
     parse(text, Place::Word)
 }
 
-/// Refuses the key of a tag that no user may set. Its member would count as a session, not as a
-/// host.
+/// An agent sets this tag when it leaves in order to restart, so that `watch` can keep its service.
+pub(crate) const RESTART_TAG: &str = "headcount.restart";
+
+/// Refuses the key of a tag that no user may set, because it changes how others treat the member.
 pub(crate) fn check_key(key: &str) -> Result<(), String> {
-    if key == SESSION_TAG {
-        return Err(format!(
-            "the tag {SESSION_TAG} is reserved for HTTP sessions; use another key"
-        ));
-    }
-    Ok(())
+    let purpose = match key {
+        SESSION_TAG => "HTTP sessions",
+        RESTART_TAG => "agents that restart",
+        _ => return Ok(()),
+    };
+    Err(format!("the tag {key} is reserved for {purpose}; use another key"))
 }
 
 /// Checks the value of `--tag` in a filter, which may be only a key.

@@ -6,7 +6,7 @@
 //! listed is *held*.
 //!
 //! - A listed member that leaves, drains, restarts as `starting`, fails its check, or is proven
-//!   dead is dropped at once.
+//!   dead is dropped at once. The exception is a [restart of most agents](super::restarts).
 //! - A member that is unreachable, or has failed without proof, is normally dropped at once too. It
 //!   is held for up to one detection time while another member is suspect, or while the agent hears
 //!   few of its peers.

@@ -13,6 +13,7 @@ use super::ended::{EndedPeers, KeptSelection};
 use super::evicted::Evicted;
 use super::fail_open::{AgentInfo, Exceptions, FailOpen};
 use super::recent::RecentViews;
+use super::restarts::Restarts;
 use super::selection::{Selection, Selector};
 use super::trust::Trust;
 use crate::api::change::ParametersView;
@@ -95,14 +96,16 @@ async fn read_views(
     let mut keeping = Condition::default();
     let mut kept_selection: Option<KeptSelection> = None;
     let mut evicted = Evicted::default();
+    let (mut restarts, mut restarting) = (Restarts::default(), Condition::default());
 
     loop {
         let begun = Instant::now();
         let mut needed = handled.borrow().clone();
         needed.extend(trust.peers().cloned());
         needed.extend(sender.borrow().iter().flat_map(|it| it.selection.members.keys().cloned()));
-        let read = read_view(agent, &selector, &mut views, &needed).await;
-        if let Ok(Reading { view, .. }) = &read {
+        let mut read = read_view(agent, &selector, &mut views, &needed).await;
+        if let Ok(Reading { view, .. }) = &mut read {
+            restarts.follow(view, begun);
             evicted.follow(agent, view, &needed).await;
         }
         let read = read.map_err(|failure| failure.message().unwrap_or_default().to_owned());
@@ -141,6 +144,13 @@ async fn read_views(
                     report_kept(&mut keeping, &kept);
                 }
 
+                let restarted = match selector.fails_open {
+                    true => restarts.put_back(&mut view, &selector, evicted.names()),
+                    false => Vec::new(),
+                };
+                report_restarting(&mut restarting, &restarted);
+
+                let kept = [kept, restarted].concat();
                 let forgotten = trust.forgotten().filter(|member| !kept.contains(&member.name));
                 let mut selection = selector.select(view, forgotten);
                 let exceptions = agent_info
@@ -244,6 +254,16 @@ fn report_kept(keeping: &mut Condition, names: &[String]) {
         [] => keeping.clear("no silent member is kept any more"),
         names => keeping.report(format!(
             "keeping {} for up to 10 minutes: the agent has lost contact with all its peers; run `headcount doctor`",
+            members(names)
+        )),
+    }
+}
+
+fn report_restarting(restarting: &mut Condition, names: &[String]) {
+    match names {
+        [] => restarting.clear("no restarting member is kept any more"),
+        names => restarting.report(format!(
+            "keeping {} for up to a minute (--fail-open): most agents restart together",
             members(names)
         )),
     }

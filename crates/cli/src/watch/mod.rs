@@ -22,6 +22,7 @@ mod handler;
 mod recent;
 mod renderer;
 mod rendering;
+mod restarts;
 mod schedule;
 mod selection;
 mod serf;

@@ -102,3 +102,23 @@ fn a_crash_stays_proven_after_its_tombstone_has_expired() {
     assert_eq!(watcher.wait(), Some(0));
     assert!(folder.read("servers").contains(" down;"), "{}", folder.read("servers"));
 }
+
+#[test]
+fn backends_stay_listed_while_most_agents_restart_but_not_when_they_stop() {
+    let folder = Folder::new();
+    let a = folder.agent(&[]);
+    let mut backends = [1, 2, 3, 4].map(|port| backend(&a, port));
+    let _watchers = [folder.watch(FLAGS, ""), folder.watch("--status left --coalesce 0s", "")];
+    lists(&folder, "1234");
+    for (index, signal, expected) in [(0, "QUIT", "234"), (1, "TERM", "34"), (2, "QUIT", "134")] {
+        backends[index].signal(signal);
+        assert!(backends[index].wait().success());
+        lists(&folder, expected);
+    }
+    folder.wait_for("watch.log", "keeping 2 members (w1, w3)");
+    folder.wait_for("watch.out", r#""name":"w3""#);
+    assert!(!folder.read("watch.out").contains("restart"), "{}", folder.read("watch.out"));
+
+    let _returned = backend(&a, 3);
+    lists(&folder, "34");
+}

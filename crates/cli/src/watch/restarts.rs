@@ -1,0 +1,129 @@
+//! Keeps members in the file while most agents restart together, because their services still run.
+//!
+//! An agent that leaves in order to restart says so with [`RESTART_TAG`]. Its member is *restarting*
+//! from that leave until it has returned and is no longer `starting`. A member that leaves without
+//! the tag, as in a scale-in, is never kept.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use headcount::view::{MemberView, View};
+use tokio::time::Instant;
+
+use super::recent::find;
+use super::selection::Selector;
+use crate::assessment::State;
+use crate::filter::is_serving;
+use crate::tag::RESTART_TAG;
+
+/// An agent that is away for longer may not return.
+const RESTART_MAX: Duration = Duration::from_secs(60);
+
+/// The restarting members, each with its last record and the end of its time.
+#[derive(Default)]
+pub(super) struct Restarts(BTreeMap<String, (MemberView, Instant)>);
+
+impl Restarts {
+    /// Follows any view, trusted or not, and removes the tag from it.
+    pub(super) fn follow(&mut self, view: &mut View, now: Instant) {
+        for member in &mut view.members {
+            let is_marked = member.tags.remove(RESTART_TAG).is_some();
+            if is_marked && State::of(member) == State::Left {
+                let age = Duration::try_from_secs_f64(member.since_s).unwrap_or_default();
+                let until = now + RESTART_MAX.saturating_sub(age);
+                self.0.insert(member.name.clone(), (member.clone(), until));
+            }
+        }
+
+        self.0.retain(|name, (left, until)| {
+            let returned = find(view, name).filter(|it| it.generation > left.generation);
+            let is_starting = |it: &MemberView| State::of(it).is_live() && it.serving == "starting";
+            now < *until && returned.is_none_or(is_starting)
+        });
+    }
+
+    /// If over half of the matching members that serve or restart are restarting, shows those as
+    /// serving in the view, and returns their names.
+    pub(super) fn put_back(
+        &self,
+        view: &mut View,
+        selector: &Selector,
+        evicted: &BTreeSet<String>,
+    ) -> Vec<String> {
+        let as_serving = |(left, _): &(MemberView, Instant)| {
+            let returned = find(view, &left.name).filter(|it| it.generation > left.generation);
+            let member = returned.unwrap_or(left).clone();
+            MemberView { status: "alive".to_owned(), serving: "serving".to_owned(), ..member }
+        };
+        let restarting = self.0.values().map(as_serving);
+        let restarting = Vec::from_iter(
+            restarting.filter(|it| selector.has_its_tags(it) && !evicted.contains(&it.name)),
+        );
+        let serving = view.members.iter().filter(|it| State::of(it).is_live() && is_serving(it));
+        if restarting.len() <= serving.filter(|it| selector.has_its_tags(it)).count() {
+            return Vec::new();
+        }
+
+        let names = Vec::from_iter(restarting.iter().map(|member| member.name.clone()));
+        for member in restarting {
+            match view.members.binary_search_by(|it| it.name.cmp(&member.name)) {
+                Ok(index) => view.members[index] = member,
+                Err(index) => view.members.insert(index, member),
+            }
+        }
+        names
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::show::summary::tests::{member, view};
+
+    /// `R` has left to restart, and `L` for good. `S` has returned as `starting`, `N` as serving, and
+    /// `D` drained. `F` has returned and failed. The view lacks `-`.
+    fn member_in_state(name: char, state: char) -> Option<MemberView> {
+        let (status, serving, generation) = match state {
+            '+' => ("alive", "serving", 1),
+            'R' | 'L' => ("left", "serving", 1),
+            'S' => ("alive", "starting", 2),
+            'N' => ("alive", "serving", 2),
+            'D' => ("alive", "draining", 2),
+            'F' => ("failed", "starting", 2),
+            _ => return None,
+        };
+        let tags = (state == 'R').then(|| (RESTART_TAG.to_owned(), "1".to_owned()));
+        let (tags, serving) = (tags.into_iter().collect(), serving.to_owned());
+        Some(MemberView { generation, serving, tags, ..member(&name.to_string(), status) })
+    }
+
+    /// Each step is `SECOND STATES KEPT`. All leaves are at second 0, and the member e is evicted.
+    fn assert_steps(steps: &str) {
+        let (mut restarts, start) = (Restarts::default(), Instant::now());
+        for step in steps.split(", ") {
+            let words = Vec::from_iter(step.split(' '));
+            let since_s: f64 = words[0].parse().unwrap();
+            let members =
+                ('a'..).zip(words[1].chars()).filter_map(|it| member_in_state(it.0, it.1));
+            let mut view = view(members.map(|member| MemberView { since_s, ..member }).collect());
+            restarts.follow(&mut view, start + Duration::from_secs_f64(since_s));
+            let kept = restarts.put_back(&mut view, &Selector::default(), &["e".to_owned()].into());
+            assert_eq!(kept.concat(), words[2].replace('-', ""), "at {step} of {steps}");
+            assert!(kept.iter().all(|name| find(&view, name).is_some_and(is_serving)));
+            assert!(view.members.iter().all(|member| member.tags.is_empty()));
+        }
+    }
+
+    #[test]
+    fn restarting_members_are_kept_while_they_are_over_half() {
+        assert_steps("0 R+++ -, 0 RR++ -, 0 RRR+ abc, 4 SSS+ abc, 5 NSS+ -");
+        assert_steps("0 RRRR abcd, 2 --RR abcd, 4 DF-- cd");
+    }
+
+    #[test]
+    fn a_member_is_not_kept_without_the_tag_after_a_minute_or_when_it_is_evicted() {
+        assert_steps("0 LLL+ -");
+        assert_steps("0 RRR+ abc, 59 R-S+ abc, 60 R-S+ -");
+        assert_steps("0 RRR+R abc");
+    }
+}

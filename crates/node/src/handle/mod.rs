@@ -225,6 +225,12 @@ impl Node {
         proven.map(|member| member.name().to_string()).collect()
     }
 
+    /// The members that a view lists. Unlike [`Node::members`], they include missing members whose
+    /// records have expired.
+    pub(crate) fn listed_members(&self) -> Vec<crate::Member> {
+        self.listing().iter().cloned().collect()
+    }
+
     pub(crate) fn listing(&self) -> Listing {
         self.inner.shared.read().listing()
     }

@@ -112,6 +112,10 @@ test("faults and events are marked, and the controls move between them", () =>
 test("the events say who noticed a failure, who forgot the member, and when the views are equal again", () =>
   replay("heal", ["partition-heal"], "light", async (page, slider, { duration_ms }) => {
     const latest = () => page.locator("#latest li > span").allInnerTexts();
+    // The replay opens at the end of the partition, long after the event of its start.
+    assert.ok((await latest()).includes("Partition of n0-n2 | n3-n5"));
+    assert.equal(await page.locator("#faults").innerText(), "Faults: Partition of n0-n2 | n3-n5 at 20.00 s");
+    await save(page.locator("#replay"), "opened");
     const events = new Set();
     await slider.fill("0");
     while (Number(await slider.inputValue()) < duration_ms) {

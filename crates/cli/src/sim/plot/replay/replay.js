@@ -10,7 +10,8 @@ import { seconds, track } from "./track.js";
 
 /** @typedef {import("./history.js").Mark} Mark */
 
-const LOG_MAX = 4;
+/** Further faults are counted. */
+const FAULTS_NAMED_MAX = 4;
 /** Playing a whole run takes at most this long. */
 const PLAY_MS = 30_000;
 /** @type {Record<string, string>} */
@@ -80,16 +81,24 @@ function drawViews() {
   );
 }
 
+/** The member and the number of events that the log shows. */
+let logged = "";
+
 function drawLog(/** @type {number} */ at_ms) {
   const member = addressed();
   const latest = chosen()
     .filter((mark) => mark.at_ms <= at_ms)
-    .slice(-LOG_MAX)
     .reverse();
-  const item = (/** @type {Mark} */ mark) =>
+  if (logged === `${member} ${latest.length}`) return;
+  logged = `${member} ${latest.length}`;
+  // A fault causes many events, which push it out of sight in the list.
+  const causes = faults.filter((fault) => fault.at_ms <= at_ms && at_ms < (fault.until_ms ?? Infinity));
+  const named = causes.slice(-FAULTS_NAMED_MAX).map((fault) => `${fault.text} at ${seconds(fault.at_ms)}`);
+  if (causes.length > named.length) named.unshift(`${causes.length - named.length} earlier`);
+  const item = (/** @type {Mark} */ mark, /** @type {number} */ index) =>
     h(
       "li",
-      null,
+      { key: `${latest.length - index}` },
       h("time", null, seconds(mark.at_ms)),
       h("i", { class: `sign ${mark.tone}` }),
       h("span", null, mark.text),
@@ -97,10 +106,15 @@ function drawLog(/** @type {number} */ at_ms) {
   patch(
     log,
     h("h3", null, "Latest events", member && [` of ${member} `, h("a", { href: "#all" }, "(show all)")]),
+    causes.length > 0 && h("p", { key: "faults", id: "faults" }, h("b", null, "Faults: "), named.join("; ")),
     h(
-      "ol",
-      { class: "log" },
-      latest.length ? latest.map(item) : h("li", { class: "note" }, "Nothing has happened yet."),
+      "div",
+      { key: "events", class: "scroll", tabindex: 0, role: "group", "aria-label": "Latest events" },
+      h(
+        "ol",
+        { class: "log" },
+        latest.length ? latest.map(item) : h("li", { class: "note" }, "Nothing has happened yet."),
+      ),
     ),
   );
 }

@@ -152,6 +152,8 @@ pub(crate) struct Views {
     census: Option<CensusView>,
     /// Whether the first observer reports a likely partition.
     may_be_one_side: bool,
+    /// What the summary adds to "converged", if the caller knows of a fault that equal views hide.
+    caveat: String,
 }
 
 impl Views {
@@ -213,6 +215,15 @@ impl Views {
     /// each other.
     pub(crate) fn set_side(&mut self, observer: &str, side: usize) {
         self.sides.insert(observer.to_owned(), side);
+    }
+
+    /// Sets the words that follow "converged" in the summary.
+    pub(crate) fn set_caveat(&mut self, caveat: String) {
+        self.caveat = caveat;
+    }
+
+    pub(crate) fn caveat(&self) -> &str {
+        &self.caveat
     }
 
     /// The members that some view lists.

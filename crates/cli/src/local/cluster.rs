@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use headcount::config::Detector;
+use headcount::internal::NodeInternals;
 use headcount::member::Life;
 use headcount::{Builder, Leave, Node, NodeError, Status};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -13,10 +14,14 @@ use tokio::time::Instant;
 
 use crate::agent::serving::ServingControl;
 use crate::assessment::{Seen, Views};
-use crate::local::network::{HostId, Network, Power};
+use crate::local::action::NAMES_WIDTH;
+use crate::local::impairment::Impairment;
+use crate::local::network::{FIRST_SIDE, HostId, Network, Power};
 use crate::local::observations::Observations;
 use crate::local::snapshot::Snapshot;
 use crate::local::transport::FaultyTransport;
+use crate::show::format::plural;
+use crate::show::names::ranges;
 
 pub(crate) const CLUSTER: &str = "local";
 
@@ -328,20 +333,58 @@ impl Cluster {
         &self.network
     }
 
-    /// The views of the nodes. They are read from memory, so a partition hides none of them.
+    /// The views of the nodes. They are read from memory, so a partition hides none of them. The
+    /// prompt, the HTTP API and the web UI all take their verdict from here.
     pub(crate) fn views(&self) -> Views {
         let mut views = Views::default();
+        let mut running = Vec::new();
         for (host, slot) in self.slots.iter().enumerate() {
             match slot.running() {
                 Some(node) => {
-                    views.add(&slot.name, node.members().iter().map(Seen::from));
-                    views.set_side(&slot.name, self.network.hosts().side(host));
+                    views.add(&slot.name, node.listed_members().iter().map(Seen::from));
+                    running.push(host);
                 }
                 None if slot.state == State::NotStarted => {}
                 None => views.add_silent(&slot.name, slot.state.words()),
             }
         }
+
+        let has_outsiders = views.unheard().iter().any(|name| !views.silent().contains_key(*name));
+        let islands = self.network.hosts().islands(running, has_outsiders);
+        for (side, island) in islands.iter().enumerate() {
+            island.iter().for_each(|host| views.set_side(&self.slots[*host].name, side));
+        }
+
+        let is_partitioned = self.present().any(|it| self.network.hosts().side(it) != FIRST_SIDE);
+        let place = if is_partitioned { " on this side of the partition" } else { "" };
+        let fault = self.link_fault().map(|fault| format!(", but {fault}")).unwrap_or_default();
+        views.set_caveat(format!("{place}{fault}"));
         views
+    }
+
+    /// The cuts, or else the packet loss, or else the delays, in words.
+    pub(crate) fn link_fault(&self) -> Option<String> {
+        let hosts = self.network.hosts();
+        let present: BTreeSet<HostId> = self.present().collect();
+        let ends = present.iter().flat_map(|host| hosts.cut_from(*host));
+        let cuts = ends.filter(|peer| present.contains(peer)).count() as u64 / 2;
+        if cuts > 0 {
+            let verb = if cuts == 1 { "is" } else { "are" };
+            return Some(format!("{} {verb} cut", plural(cuts, "link")));
+        }
+        let packets = |what: &str, applies: fn(Impairment) -> bool| {
+            let impaired = present.iter().filter(|host| applies(hosts.link(**host)));
+            let names: Vec<&str> = impaired.map(|host| &*self.slots[*host].name).collect();
+            (!names.is_empty())
+                .then(|| format!("packets of {} are {what}", ranges(names, NAMES_WIDTH)))
+        };
+        packets("lost", |link| link.loss_percent > 0)
+            .or_else(|| packets("delayed", |link| !link.delay.is_zero()))
+    }
+
+    /// The hosts of the nodes that have not left.
+    fn present(&self) -> impl Iterator<Item = HostId> {
+        (0..self.slots.len()).filter(|host| self.slots[*host].state != State::Left)
     }
 
     /// The events that the nodes have reported.
@@ -373,4 +416,69 @@ fn raise_file_limit() -> u64 {
     let raised = maximum.unwrap_or(u64::MAX).min(NODES_MAX as u64 * FILES_PER_NODE).max(current);
     let limit = Rlimit { current: Some(raised), maximum };
     setrlimit(Resource::Nofile, limit).map_or(current, |()| raised)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::local::impairment::LinkChange;
+
+    const PERIOD: Duration = Duration::from_millis(100);
+
+    async fn until(condition: impl Fn() -> bool) {
+        let poll = async {
+            while !condition() {
+                tokio::time::sleep(PERIOD).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), poll).await.expect("the condition is met");
+    }
+
+    async fn three_nodes() -> Cluster {
+        let builder = Node::builder(CLUSTER).period(PERIOD).tombstone_ttl(PERIOD * 20);
+        let mut cluster = Cluster::new(3, PERIOD, Detector::Observers, builder);
+        for _ in 0..3 {
+            cluster.start_next().await.unwrap();
+        }
+        until(|| cluster.snapshot().is_stable()).await;
+        cluster
+    }
+
+    fn json(cluster: &Cluster) -> serde_json::Value {
+        serde_json::to_value(cluster.views()).unwrap()
+    }
+
+    /// The nodes share the test's thread, so they notice nothing between its steps.
+    #[tokio::test]
+    async fn the_verdict_knows_of_link_faults_before_the_nodes_do() {
+        let cluster = three_nodes().await;
+        let network = cluster.network();
+        let assert_verdict = |verdict: &str, words: &str| {
+            let views = json(&cluster);
+            assert_eq!(views["summary"], format!("1 view among 3 nodes: {words}"));
+            assert_eq!(views["verdict"], verdict);
+        };
+        network.cut(0, 1);
+        assert_verdict("converged", "converged, but 1 link is cut");
+        network.cut(0, 2);
+        assert_verdict("converging", "still converging, the network was cut");
+        network.heal();
+        assert_verdict("converged", "converged");
+        network.change_link(2, LinkChange::LossPercent(99));
+        assert_verdict("converged", "converged, but packets of n3 are lost");
+        network.change_link(2, LinkChange::LossPercent(100));
+        assert_verdict("converging", "still converging, the network was cut");
+        network.heal();
+        network.partition(&[0, 1, 2]);
+        assert_verdict("converged", "converged on this side of the partition");
+    }
+
+    #[tokio::test]
+    async fn a_member_stays_down_in_the_views_after_its_record_has_expired() {
+        let mut cluster = three_nodes().await;
+        cluster.kill(2).await;
+        until(|| cluster.running().all(|node| node.members().get("n3").is_none())).await;
+        let member = &json(&cluster)["members"][2];
+        assert!(member["name"] == "n3" && member["status"] == "failed", "{member}");
+    }
 }

@@ -77,6 +77,31 @@ impl Hosts {
             || peer.is_some_and(|peer| self.cuts.contains(&(own, peer)))
     }
 
+    /// Splits the running hosts into groups between which nothing passes, even through a third
+    /// member. Partitions, cuts and total packet loss all count. `has_outsiders`: a member that
+    /// joined from outside connects the hosts of the first side.
+    pub(crate) fn islands(
+        &self,
+        mut running: Vec<HostId>,
+        has_outsiders: bool,
+    ) -> Vec<Vec<HostId>> {
+        let are_linked = |pair @ [one, other]: [HostId; 2]| {
+            let is_bridged = has_outsiders && pair.iter().all(|it| self.side(*it) == FIRST_SIDE);
+            (is_bridged || !self.separates(one, Some(other)))
+                && pair.iter().all(|host| self.link(*host).loss_percent < 100)
+        };
+        let mut islands = Vec::new();
+        while let Some(first) = running.pop() {
+            let (mut island, mut visited) = (vec![first], 0);
+            while let Some(&host) = island.get(visited) {
+                island.extend(running.extract_if(.., |other| are_linked([host, *other])));
+                visited += 1;
+            }
+            islands.push(island);
+        }
+        islands
+    }
+
     /// Whether the process of this host is paused or powered off.
     pub(crate) fn is_frozen(&self, host: HostId) -> bool {
         matches!(self.power(host), Power::Paused | Power::Off)
@@ -189,6 +214,17 @@ mod tests {
             (0..5).filter(|peer| hosts.connects(own, Some(*peer))).collect()
         };
         assert_eq!([0, 1, 3, 4].map(reached), [vec![0], vec![1, 2], vec![3], vec![4]]);
+    }
+
+    #[test]
+    fn cuts_make_islands_only_if_no_member_bridges_them() {
+        let network = Network::default();
+        network.cut(0, 1);
+        let islands = |running: &[HostId], has_outsiders| {
+            network.hosts().islands(running.to_vec(), has_outsiders).len()
+        };
+        assert_eq!(islands(&[0, 1], false), 2);
+        assert_eq!((islands(&[2, 0, 1], false), islands(&[0, 1], true)), (1, 1));
     }
 
     #[test]

@@ -61,6 +61,8 @@ struct NodeApi {
 struct ClusterDocument {
     nodes: Vec<NodeDocument>,
     views: Views,
+    /// The cuts, packet loss or delays in words.
+    link_fault: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -97,6 +99,7 @@ struct ActionBody {
 impl ClusterDocument {
     fn of(cluster: &Cluster) -> ClusterDocument {
         let views = cluster.views();
+        let link_fault = cluster.link_fault();
         let hosts = cluster.network().hosts();
         let nodes = cluster.slots().iter().enumerate().map(|(host, slot)| NodeDocument {
             name: slot.name.clone(),
@@ -108,7 +111,7 @@ impl ClusterDocument {
             delay_ms: millis(hosts.link(host).delay),
             view_id: slot.running().map(|node| show_id(node.members().view_id())),
         });
-        ClusterDocument { nodes: nodes.collect(), views }
+        ClusterDocument { nodes: nodes.collect(), views, link_fault }
     }
 }
 

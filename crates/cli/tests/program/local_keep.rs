@@ -197,7 +197,7 @@ fn the_api_outlives_every_node_and_a_leave_ends_only_one() {
     let local = Local::start("2");
     assert_eq!(local.get("/v1/view")["node"], "n1");
     let cluster = local.act("kill", json!({"nodes": ["n1"]}));
-    assert_eq!(keys(&cluster), ["message", "nodes", "views"]);
+    assert_eq!(keys(&cluster), ["link_fault", "message", "nodes", "views"]);
     let fields =
         ["address", "cut_from", "delay_ms", "loss_percent", "name", "side", "state", "view_id"];
     assert_eq!(keys(&cluster["nodes"][0]), fields);

@@ -83,7 +83,8 @@ impl Views {
             Convergence::Converged if self.may_be_one_side() => {
                 " on this side of a possible partition".to_owned()
             }
-            Convergence::Converging | Convergence::Converged => String::new(),
+            Convergence::Converged => self.caveat().to_owned(),
+            Convergence::Converging => String::new(),
         };
         format!("{} among {nodes}: {convergence}{reason}", plural(evidence.views as u64, "view"))
     }

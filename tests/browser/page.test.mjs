@@ -57,13 +57,14 @@ test("the page shows the verdict of the agent, and marks a view that is in doubt
     const verdict = { tone: "failed", text: "n1 does not keep up with the cluster shop" };
     await page.route("**/page/view", (route) => route.fulfill({ json: { ...view, verdict, sure: false } }));
     await page.locator('body.doubtful[data-tone="failed"] #verdict').getByText(verdict.text).waitFor();
+    await page.getByText(`May be out of date: ${verdict.text}.`).waitFor();
   }));
 
-test("a quick restart is one piece of news, and a death without one is shown", () =>
+test("a quick restart is one piece of news, and a death without one is shown with its accusers", () =>
   visit({}, async (page) => {
     const dead = await (await page.request.get(`${PAGE}/v1/members/n5`)).json();
     const event = ([name, event], id) => {
-      const member = { ...dead, name, accusation: { ...dead.accusation, reason: "refused" } };
+      const member = { ...dead, name, accusation: { reason: "refused", by: "n4", confirmed_by: ["n1", "n4"] } };
       const data = JSON.stringify({ at_ms: Date.now(), event, text: `${name} has ${event}`, member });
       return `id: ${id}\nevent: ${event}\ndata: ${data}\n\n`;
     };
@@ -75,7 +76,7 @@ test("a quick restart is one piece of news, and a death without one is shown", (
     });
     await page.reload();
     const news = () => page.locator("#event-list li > span", { hasText: /n[23] has / }).allInnerTexts();
-    await becomes(news, ["n3 has failed", "n2 has restarted"]);
+    await becomes(news, ["n3 has failed, reported by n1 and n4", "n2 has restarted"]);
   }));
 
 test("the ring shows each member with its status", () =>
@@ -210,7 +211,7 @@ test("a lost agent is never shown as well", async () => {
   await page.goto(PAGE);
   await page.getByText("n5 is down").waitFor();
   await context.setOffline(true);
-  await page.getByRole("status").getByText("The node does not answer").waitFor();
+  await page.getByRole("status").getByText("The node n1 does not answer").waitFor();
   await context.setOffline(false);
   await page.getByRole("status").getByText("n5 is down").waitFor();
   await context.close();
@@ -331,10 +332,12 @@ test("while only the stream is broken, the views supply the events, and the gap 
   await becomes(async () => (await eventTexts(page)).slice(0, 2), ["n2 is down", GAP]);
 });
 
-test("events and problems do not capitalize the name of a member", () =>
+test("events and problems name a member as it is written, and never by its id", () =>
   visit({}, async (page) => {
     const data = { at_ms: Date.now(), event: "removed", text: "n9 is no longer listed", name: "n9", member: null };
-    const body = `retry: 600000\nid: 1\nevent: removed\ndata: ${JSON.stringify(data)}\n\n`;
+    const hash = { ...data, event: "forgotten", text: "the record of the dead member 52cfd58de991c358 was dropped" };
+    const message = (data, id) => `id: ${id}\nevent: ${data.event}\ndata: ${JSON.stringify(data)}\n\n`;
+    const body = `retry: 600000\n${[hash, data].map(message).join("")}`;
     await page.route("**/v1/events*", async (route) => {
       await page.locator("#problems").getByText("is slow").waitFor();
       await route.fulfill({ contentType: "text/event-stream", body });
@@ -342,6 +345,7 @@ test("events and problems do not capitalize the name of a member", () =>
     await reloadWith(page, (view) => view.problems.unshift({ about: "n2", text: "n2 is slow" }));
     await page.locator("#event-list").getByText("is no longer listed").waitFor();
     assert.ok((await eventTexts(page)).includes("n9 is no longer listed"));
+    assert.doesNotMatch(await page.locator("#event-list").innerText(), /52cfd58d/);
     assert.equal(await page.locator("#problems li div").first().innerText(), "n2 is slow.");
   }));
 
@@ -351,7 +355,7 @@ test("the filter matches statuses and tags as `headcount members` does", () =>
       n1: { tags: { role: "api" } },
       n2: { tags: { role: "api-gw" } },
       n3: { tags: { note: "back up soon" } },
-      n4: { serving: "not_serving" },
+      n4: { serving: "not_serving", tags: { note: "not sure" } },
       n5: { tags: { backup: "nightly", role: "api" } },
     };
     await reloadWith(page, ({ members }) => {
@@ -369,6 +373,11 @@ test("the filter matches statuses and tags as `headcount members` does", () =>
       "role=API": "",
       'role="api-gw"': "n2",
       "note=back up soon": "n3",
+      'note="back up soon"': "n3",
+      "up 'note=back up soon'": "n3",
+      'down note="back up soon"': "",
+      '"up soon"': "n3",
+      'note="not sure"': "n4",
       serving: "n1 n2 n3",
       "not serving": "n4",
       night: "n5",
@@ -416,7 +425,7 @@ test("a drawer says in its own words that the node does not answer, and only whi
   const page = await open(t, PAGE);
   await page.context().setOffline(true);
   await page.locator("#list").getByRole("link", { name: "n2" }).click();
-  const note = page.getByRole("dialog").getByText("The node does not answer, so this page cannot ask n2.");
+  const note = page.getByRole("dialog").getByText("n1 does not answer, so this page cannot ask n2.");
   await note.waitFor();
   await save(page, "stale-drawer");
   await page.context().setOffline(false);

@@ -57,6 +57,24 @@ export function patch(parent, ...children) {
   }
 }
 
+/** Whether the middle of an element is in the window, and nothing covers it. */
+function isInSight(element) {
+  const [box] = element.getClientRects();
+  return Boolean(box) && element.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2));
+}
+
+/** Runs `change`, which may move the focused element. That element keeps the focus, and stays in sight if it was. */
+export function keepingFocus(change) {
+  const focused = document.activeElement;
+  const region = focused.closest(".scroll");
+  // A reader who uses the mouse, or has scrolled away, does not want the page to scroll back.
+  const wasInSight = focused.matches(":is(a, button):focus-visible") && isInSight(focused);
+  change();
+  if (!focused.isConnected) return region?.focus({ preventScroll: true });
+  if (focused !== document.activeElement) focused.focus({ preventScroll: true });
+  if (wasInSight && !isInSight(focused)) focused.scrollIntoView({ block: "nearest", inline: "nearest" });
+}
+
 function update(old, next) {
   if (old.isEqualNode(next)) return;
   if (old.nodeType === Node.TEXT_NODE) {

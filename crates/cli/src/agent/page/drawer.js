@@ -3,7 +3,7 @@
 import { $, h, patch } from "./dom.js";
 import { logItem } from "./events.js";
 import { quality } from "./ring.js";
-import { areOutdated, contactsOf, isStale, member as find, set, state } from "./store.js";
+import { areOutdated, contactsOf, currentProblems, isStale, member as find, set, state } from "./store.js";
 import { STATUS, capitalised, count, lookOfLink, milliseconds, servingOf, statusOf } from "./words.js";
 import { addressed, memberLink, memberLinks, percent, sentence, since, time } from "./words.js";
 
@@ -31,7 +31,7 @@ function lead(member) {
 /** What to do about it. */
 function advice(name, words) {
   const own = name === state.view.node;
-  const problems = state.view.problems.filter(({ about }) => about === name || (own && !about));
+  const problems = currentProblems().filter(({ about }) => about === name || (own && !about));
   const items = problems.map(({ text }) => h("p", null, sentence(text)));
   if (words?.advice) items.push(h("p", null, sentence(words.advice)));
   const tone = words?.look === "failed" ? "failed" : "suspect";
@@ -136,7 +136,9 @@ export function drawDrawer() {
   const changed = drawer.dataset.member !== selected;
   drawer.dataset.member = selected;
   // In a narrow window the drawer covers the verdict.
-  const stale = isStale() && h("p", { class: "stale" }, "The node does not answer. At ", time(state.at), " it said:");
+  const { node } = state.view;
+  const silence = `This page shows the view of ${node}, which does not answer.`;
+  const stale = isStale() && h("p", { class: "stale" }, `${silence} At `, time(state.at), `, ${node} said:`);
   const sign = member && !stale && h("b", { class: `sign ${member.words.look}` }, statusOf(member));
   patch($("drawer-title"), h("span", null, selected), sign);
   const parts = member

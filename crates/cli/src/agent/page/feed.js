@@ -1,6 +1,6 @@
 // Follows the agent: events as they happen, and documents at intervals.
 
-import { TONES, past, removal } from "./events.js";
+import { TONES, past, removal, textOf } from "./events.js";
 import { areOutdated, member, set, state } from "./store.js";
 
 /** Longest interval between two requests for the view, which also prove that the agent answers. */
@@ -27,8 +27,12 @@ const held = new Map();
 const collator = new Intl.Collator("en", { numeric: true });
 const inOrder = (a, b) => collator.compare(a.zone, b.zone) || collator.compare(a.name, b.name);
 
-/** What the paths of the followed node begin with. Only a local cluster serves several nodes. */
-let base = "";
+/**
+ * What the paths of the followed node begin with. Only a local cluster serves several nodes. Its page requests nothing
+ * until `followNode` names one, because the first node may be on another side of a partition.
+ * @type {string | null}
+ */
+let base = document.querySelector('script[src$="/local.js"]') ? null : "";
 /** The `base` of the view that the page shows. */
 let shownBase = null;
 /** @type {EventSource | null} Null while other tabs have all the streams. */
@@ -193,6 +197,7 @@ let changed = false;
 
 /** Requests the view after `delay`, or earlier if that is already planned. */
 function refresh(delay) {
+  if (base === null) return;
   if (asking) {
     changed = true;
     return;
@@ -278,6 +283,7 @@ function claimStream() {
 let reconnection;
 
 function listen() {
+  if (base === null) return;
   source?.close();
   clearTimeout(reconnection);
   isListening = false;
@@ -304,7 +310,9 @@ function listen() {
   });
   for (const kind of Object.keys(TONES)) {
     source.addEventListener(kind, ({ data, lastEventId }) => {
-      const { at_ms, event, text, member, name = member?.name } = JSON.parse(data);
+      const received = JSON.parse(data);
+      const { at_ms, event, member, name = member?.name } = received;
+      const text = textOf(received);
       heardAt = Date.now();
       showOrHold({ key: lastEventId, at: at_ms + ahead, event, text, member: name }, member?.accusation?.reason);
     });
@@ -335,10 +343,12 @@ async function askLinks() {
   const wanted = linksVisible || state.selected;
   const old = !links || links.at < state.events[0]?.at || areOutdated(links);
   const every = old ? OLD_LINKS_EVERY : LINKS_EVERY;
-  if (document.hidden || !wanted || Date.now() - linksAt < every) return;
+  if (base === null || document.hidden || !wanted || Date.now() - linksAt < every) return;
   linksAt = Date.now();
+  const asked = base;
   try {
     const answer = await get("/v1/links", 9_000);
+    if (asked !== base) return;
     links = { ...answer, at: Date.now() - answer.age_s * 1_000 };
     set({ links: amended(links) });
   } catch {
@@ -361,7 +371,8 @@ async function askPeer() {
     peer = { name, view: await get(`/v1/members/${encodeURIComponent(name)}/view`, 9_000) };
   } catch (error) {
     const isLost = error instanceof NoAnswer;
-    peer = { name, problem: isLost ? `${error.message}, so this page cannot ask ${name}` : error.message };
+    const silence = `${state.view.node} does not answer, so this page cannot ask ${name}`;
+    peer = { name, problem: isLost ? silence : error.message };
     // The note must not outlast the node's return.
     if (isLost) peerAt = 0;
   }

@@ -19,10 +19,15 @@ const tagsOf = ({ tags }) => Object.entries(tags).map(([key, value]) => `${key}=
 /** The words that `headcount members --status` takes, and their statuses. */
 const STATUS_BY_WORD = new Map(Object.entries(STATUS).flatMap(([status, word]) => [[status, status], [word, status]]));
 
+/** A word of the filter. As in a shell, blanks between quotes do not end it. `not serving` is one word too. */
+const WORD = /(?:not\s+(?=s))?(?:"[^"]*"|'[^']*'|\S)+/gi;
+
+const unquoted = (word) => word.replace(/(["'])(.*?)\1/g, "$2");
+
 /** Whether a word of the filter that is no status matches a member. */
 function matchesWord(member, typed) {
-  if (typed.includes("=")) return tagsOf(member).includes(typed.replace(/=(["'])(.*)\1$/, "=$2"));
-  const word = typed.toLowerCase();
+  if (typed.includes("=")) return tagsOf(member).some((tag) => tag === typed || tag === unquoted(typed));
+  const word = unquoted(typed).toLowerCase();
   if (word === "serving") return servingOf(member) === "serving" && !member.recovering;
   // Only the start of a state counts, because "unreachable" contains its opposite.
   const states = [member.status, statusOf(member), servingOf(member).replace(" ", "_")];
@@ -33,7 +38,7 @@ function matchesWord(member, typed) {
 
 /** The test for a filter. As in `headcount members`, a member needs one of the statuses, and all of the tags. */
 function matcher(filter) {
-  const words = filter.replace(/(?<!\S)not\s+(?=s)/gi, "not_").split(/\s+/);
+  const words = (filter.match(WORD) ?? []).map((word) => word.replace(/^not\s+/i, "not_"));
   const statuses = words.flatMap((word) => STATUS_BY_WORD.get(word.toLowerCase()) ?? []);
   const others = words.filter((word) => !STATUS_BY_WORD.has(word.toLowerCase()));
   const hasStatus = ({ status }) => statuses.length === 0 || statuses.includes(status);

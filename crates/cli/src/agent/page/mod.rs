@@ -135,8 +135,8 @@ mod tests {
     fn the_page_listens_to_every_event_of_the_cluster() {
         let listed: Vec<&str> =
             include_str!("events.js").split(|c: char| !c.is_alphanumeric() && c != '_').collect();
-        let about_requests = ["snapshot", "gap", "seed", "census", "departed"];
-        for name in Event::NAMES.iter().filter(|name| !about_requests.contains(name)) {
+        let omitted = ["snapshot", "gap", "seed", "census", "departed", "forgotten"];
+        for name in Event::NAMES.iter().filter(|name| !omitted.contains(name)) {
             assert!(listed.contains(name), "{name}");
         }
     }

@@ -1,6 +1,6 @@
 // The page of an agent: what the cluster looks like from its node.
 
-import { $, h, patch } from "./dom.js";
+import { $, h, keepingFocus, patch } from "./dom.js";
 import { drawDrawer, listenToAddress } from "./drawer.js";
 import { eventList } from "./events.js";
 import { askMore, follow } from "./feed.js";
@@ -8,7 +8,7 @@ import { listenToGroups } from "./groups.js";
 import { matrix } from "./matrix.js";
 import { listenToListKeys, memberList } from "./members.js";
 import { listenToKeys, ring } from "./ring.js";
-import { areOutdated, isStale, onChange, set, state } from "./store.js";
+import { areOutdated, currentProblems, isStale, onChange, set, state } from "./store.js";
 import { count, duration, memberLink, sentence, time } from "./words.js";
 import { bar } from "./zones.js";
 
@@ -25,7 +25,7 @@ function problem({ about, text, message, remedy }, index, all) {
   return h("li", null, title, h("div", null, sentence(isRepeated ? message : text)));
 }
 
-function drawProblems({ problems }) {
+function drawProblems(problems) {
   const more = problems.slice(PROBLEMS_MAX);
   patch(
     $("problems"),
@@ -83,7 +83,10 @@ function drawVerdict() {
   const { tone, text } = (!stale && state.links?.verdictOf?.(view)) || view.verdict;
   document.body.dataset.tone = stale ? "lost" : tone;
   document.body.classList.toggle("doubtful", stale || !view.sure);
-  patch($("verdict"), stale ? "The node does not answer" : text);
+  const silence = `The node ${view.node} does not answer`;
+  patch($("verdict"), stale ? silence : text);
+  const doubt = !view.sure && `May be out of date: ${text}.`;
+  patch($("doubt"), stale ? ["Out of date since ", time(at), `. ${silence}.`] : doubt);
   patch($("agreement"), stale ? ["At ", time(at), ` it said: ${text}.`] : sentence(agreement()));
   patch(
     $("connection"),
@@ -102,15 +105,14 @@ let paused = false;
 let listedEpoch;
 let matrixInputs = [];
 
-function draw() {
+function drawPanels() {
   const { view, links, measure } = state;
   drawVerdict();
   if (!view) return;
-  const focused = document.activeElement;
   patch($("cluster"), view.cluster || "Headcount");
   patch($("observer"), "seen from ", memberLink(view.node));
   drawCounts(view);
-  drawProblems(view);
+  drawProblems(currentProblems());
   drawGroups(view);
   patch($("ring-body"), ring());
   const [list, note] = memberList();
@@ -123,9 +125,11 @@ function draw() {
     matrixInputs = inputs;
     patch($("matrix-body"), matrix());
   }
-  // Elements that move in the page lose the focus.
-  if (focused !== document.activeElement && focused.isConnected) focused.focus({ preventScroll: true });
-  drawDrawer();
+}
+
+function draw() {
+  keepingFocus(drawPanels);
+  if (state.view) drawDrawer();
 }
 
 /** Ages grow while the data is current. */

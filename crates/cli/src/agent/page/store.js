@@ -64,6 +64,9 @@ export function areOutdated(links) {
   return links.live !== view.live || own.some(({ name, status }) => status && statuses.get(name) !== status);
 }
 
+/** The problems of the current view. A local cluster knows better why one of its nodes stands still. */
+export const currentProblems = () => state.links?.problemsOf?.(state.view) ?? state.view.problems;
+
 /** The member with this name in the current view. */
 export const member = (name) => state.view?.members.find((member) => member.name === name);
 

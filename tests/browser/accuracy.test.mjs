@@ -100,6 +100,15 @@ async function press(page, name, nodes, answer) {
   await shows(page, "#local-note", answer);
 }
 
+/** Whether the locator finds an element whose middle is in the window, and not covered. */
+const isInSight = (locator) =>
+  locator.evaluateAll((elements) =>
+    elements.some((element) => {
+      const { x, y, width, height } = element.getBoundingClientRect();
+      return element.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+    }),
+  );
+
 const nextFrames = (page) =>
   page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
 
@@ -225,15 +234,42 @@ test("the keyboard reaches the actions of 60 nodes, and the focus stays in sight
   for (const key of ["ArrowRight", "ArrowRight", "Space", "Tab"]) await page.keyboard.press(key);
   await shows(page, "#local-note", "Choose what happens to n5");
   assert.deepEqual(await page.evaluate(() => [document.activeElement.textContent, scrollY > 200]), ["Kill", true]);
+
+  await page.setViewportSize({ width: 375, height: 700 });
+  await nextFrames(page);
+  await page.evaluate(() => scrollTo(0, 0));
+  for (const part of ["#verdict", "#counts"]) await becomes(() => isInSight(page.locator(part)), true);
+  const focus = page.locator("#local .node:focus");
+  await node(page, "n1").focus();
+  const first = await focus.boundingBox();
+  await page.keyboard.press("ArrowDown");
+  const below = await focus.boundingBox();
+  assert.ok(below.x === first.x && below.y > first.y, JSON.stringify([first, below]));
+  for (const [key, name] of Object.entries({ ArrowUp: "n1", End: "n60", Home: "n1" })) {
+    await page.keyboard.press(key);
+    assert.equal(await focus.getAttribute("data-node"), name, key);
+  }
+  cluster.nodes[0].side = 1;
+  await page.getByRole("group", { name: "Side 2" }).locator(".node:focus").waitFor();
 });
 
-test("the page stays on the node that saw a kill, and says why", async (t) => {
+test("the page stays on the node that saw a kill, says why, and follows Back", async (t) => {
   const page = await open(t, (await local(t, 3)).url);
   await press(page, "Kill", ["n1"], "Killed n1");
   await shows(page, "#event-list", /failed|declared down/);
   await press(page, "Restart", ["n1"], "Restarted n1");
   assert.equal(await page.getByLabel("seen from").inputValue(), "n2");
   await shows(page, "#chooser", "because n1 was not running");
+
+  await page.goto(new URL("/?node=bogus", page.url()).href);
+  await shows(page, "#chooser", "because there is no node bogus");
+  await page.locator("#list").getByRole("link", { name: "n2" }).click();
+  await page.getByLabel("seen from").selectOption("n3");
+  const own = () => page.locator("#list tbody th", { hasText: "this node" }).innerText();
+  await becomes(own, "n3 this node");
+  await page.goBack();
+  await becomes(own, "n1 this node");
+  assert.equal(await page.getByLabel("seen from").inputValue(), "n1");
 });
 
 test("a double click acts once", async (t) => {
@@ -261,12 +297,44 @@ test("suggested commands name the agent", async (t) => {
   await becomes(() => page.locator("#problems code", { hasText: "undrain" }).allTextContents(), [command]);
 });
 
-test("a drawer that covers the verdict says that the node does not answer", async (t) => {
-  const { page, server } = await openWithView(t, [], { path: "/#member=a", width: 440 });
+test("a drawer that covers the verdict names the node that does not answer", async (t) => {
+  const { page, server } = await openWithView(t, [{ name: "b" }], { path: "/#member=b", width: 440, height: 500 });
   await shows(page, "#drawer-title", "up");
   server.answer = (route) => route.abort();
-  await advancesTo(page, () => page.locator("#drawer").getByText("The node does not answer").count(), 1);
-  assert.equal(await page.locator("#drawer-title").innerText(), "a");
+  await advancesTo(page, () => page.locator("#drawer").getByText("the view of a, which does not answer").count(), 1);
+  assert.equal(await page.locator("#drawer-title").innerText(), "b");
+
+  await page.keyboard.press("Escape");
+  await page.locator("#members").evaluate((members) => members.scrollIntoView());
+  assert.equal(await isInSight(page.locator("#verdict")), false);
+  await advancesTo(page, () => isInSight(page.getByText(/^Out of date since .* a does not answer/)), true);
+});
+
+test("a long name leaves the measurements of the drawer in sight", async (t) => {
+  const name = "db-primary.prod.eu-central-1.internal.example.com";
+  const { page, server } = await openWithView(t, [{ name }], { path: "/#member=a" });
+  server.view.contacts = [{ name, link: { latency_ms: 1, jitter_ms: 1, loss: 0, samples: 9 } }];
+  await advancesTo(page, () => page.locator("#drawer td").count(), 3);
+  for (const width of [1440, 375]) {
+    await page.setViewportSize({ width, height: 900 });
+    assert.equal(await page.locator("#drawer").evaluate((it) => it.scrollWidth - it.clientWidth), 0, `${width} px`);
+  }
+});
+
+test("the focus stays in sight when its row moves, unless the reader has scrolled away", async (t) => {
+  const members = Array.from({ length: 59 }, (_, index) => ({ name: `n${index + 2}` }));
+  const { page, server } = await openWithView(t, members);
+  await page.getByLabel("Filter members").focus();
+  for (let row = 0; row < 30; row++) await page.keyboard.press("ArrowDown");
+  const focus = page.locator('#list [data-key="n30"] a:focus');
+  const moveTo = async (status, row) => {
+    server.view.members[29].status = server.view.words[29].look = status;
+    await advancesTo(page, () => page.locator('#list [data-key="n30"]').evaluate((it) => it.rowIndex), row);
+    return isInSight(focus);
+  };
+  assert.deepEqual([await moveTo("failed", 1), await moveTo("alive", 30)], [true, true]);
+  await page.locator("#members .scroll").evaluate((list) => list.scrollTo(0, 0));
+  assert.equal(await moveTo("left", 60), false);
 });
 
 test("the matrix is marked while it is older than the view", async (t) => {

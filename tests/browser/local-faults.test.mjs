@@ -85,7 +85,7 @@ test("a partition from a member that joined from outside is not called converged
   await reads(page, "#agreement", "1 view among 3 nodes: converged on this side of the partition.");
 });
 
-test("the agreement describes the side of the node that is shown", async (t) => {
+test("the agreement describes the side of the node that is shown, and a paused node is called paused", async (t) => {
   const url = await local(t, 5);
   const page = await open(t, url);
   await act(url, "partition", "n4", "n5");
@@ -93,6 +93,14 @@ test("the agreement describes the side of the node that is shown", async (t) => 
   await reads(page, "#agreement", "1 view among 3 nodes: converged on this side of the partition.");
   await page.getByLabel("seen from").selectOption("n5");
   await reads(page, "#agreement", "No node runs on this side of the partition.");
+
+  // The node blames its runtime only after some seconds.
+  await becomes(async () => (await get(`${url}/local/nodes/n5/page/view`)).condition.stalled, true);
+  await page.reload();
+  await hasVerdict(page, "failed", "n5 is paused");
+  const problems = await page.locator("#problems").textContent();
+  assert.match(problems, /select n5 and press Resume/);
+  assert.doesNotMatch(problems, /runtime|CPU/);
 });
 
 test("faults show before any node has noticed them", async (t) => {
@@ -101,27 +109,20 @@ test("faults show before any node has noticed them", async (t) => {
   const terminal = spawn("script", ["-qfc", command, "/dev/null"], { stdio: ["pipe", "pipe", "ignore"] });
   t.after(() => terminal.kill());
   const url = await urlOf(terminal);
-  // The moment in which no node has noticed a fault lasts as long as these routes.
-  const [{ views }, view] = [await get(`${url}/local`), await get(`${url}/page/view`)];
-  const page = await open(t, url, async (page) => {
-    await page.route("**/page/view", (route) => route.fulfill({ json: view }));
-    await page.route("**/local", (route) =>
-      get(`${url}/local`).then(
-        ({ nodes }) => route.fulfill({ json: { nodes, views } }),
-        // The cluster stops before the page closes.
-        () => route.abort(),
-      ),
-    );
-  });
+  // The moment in which n1 has not noticed a fault lasts as long as this route.
+  const view = await get(`${url}/page/view`);
+  const page = await open(t, url, (page) => page.route("**/page/view", (route) => route.fulfill({ json: view })));
   const type = (line) => terminal.stdin.write(`${line}\r`);
   for (const [line, fault] of [
-    ["cut n1-n2 n3-n4", "4 links are cut"],
-    ["loss n3 100%", "packets of n3 are lost"],
-    ["delay n3 10s", "packets of n3 are delayed"],
+    ["cut n1 n2", "1 link is cut"],
+    ["loss n3 1%", "packets of n3 are lost"],
+    ["delay n3 1ms", "packets of n3 are delayed"],
   ]) {
     await reads(page, "#agreement", "1 view among 4 nodes: converged.");
     type(line);
-    await reads(page, "#agreement", `1 view among 4 nodes, but ${fault}.`);
+    const summary = `1 view among 4 nodes: converged, but ${fault}`;
+    await reads(page, "#agreement", `${summary}.`);
+    await becomes(async () => (await get(`${url}/local`)).views.summary, summary);
     await hasVerdict(page, "suspect", `${fault.replace(/^p/, "P")}, but n1 reports: all 4 members are up`);
     type("heal");
   }
@@ -135,7 +136,20 @@ test("nodes that restart behind a partition do not look like a healthy cluster",
   await act(url, "partition", "n3", "n4");
   await act(url, "kill", "n3", "n4");
   await act(url, "restart", "n3", "n4");
-  const page = await open(t, `${url}/?node=n3`);
+  const asked = [];
+  const page = await open(t, `${url}/?node=n3`, async (page) => {
+    page.on("request", (request) => asked.push(new URL(request.url()).pathname));
+    await page.route("**/local-views.js", async (route) => {
+      await page.locator("body").waitFor();
+      await page.evaluate(async () => void (await import("/page/page.js")));
+      await route.continue();
+    });
+  });
+  // These paths reach the first node, which is on the other side.
+  assert.deepEqual(
+    asked.filter((path) => path === "/page/view" || path.startsWith("/v1/")),
+    [],
+  );
   await hasVerdict(page, "failed", "The network is partitioned, but n3 reports: both members are up");
   await act(url, "heal");
   await hasVerdict(page, "alive", "All 4 members are up");

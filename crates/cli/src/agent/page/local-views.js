@@ -5,18 +5,18 @@ import { ranges } from "./groups.js";
 import { capitalised, count } from "./words.js";
 
 /**
- * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null,
- *   cut_from?: string[], loss_percent?: number, delay_ms?: number}} LocalNode
+ * @typedef {{name: string, state: string, address: string, side: number, view_id: string | null}} LocalNode
  * @typedef {{name: string, status: string | null}} Seen
  * @typedef {{verdict: string, summary: string, members: Seen[], unreachable_from?: Record<string, string[]>,
  *   groups: {observers: string[], differences: Seen[]}[]}} Views
- * @typedef {{nodes: LocalNode[], views: Views}} Cluster The answer to `GET /local`.
+ * @typedef {{nodes: LocalNode[], views: Views, link_fault: string | null}} Cluster The answer to `GET /local`.
  * @typedef {{tone: string, text: string}} Verdict
- * @typedef {{node: string, verdict: Verdict, sure: boolean, members: Seen[],
+ * @typedef {{kind: string, text: string}} Problem
+ * @typedef {{node: string, verdict: Verdict, sure: boolean, members: Seen[], problems: Problem[],
  *   counts: {suspect: number, down: number, unreachable: number}}} View The answer to `GET /page/view`.
  * @typedef {{node: string, view_id: string | null | undefined, links: Seen[]}} Report
  * @typedef {{reports: Report[], silent: string[], at: number, summary?: string, isComplete?: boolean,
- *   verdictOf?: (view: View) => Verdict}} Links
+ *   verdictOf?: (view: View) => Verdict, problemsOf?: (view: View) => Problem[]}} Links
  *   The answer to `GET /v1/links`. If it `isComplete`, it has the present views of all sides of the network.
  */
 
@@ -51,33 +51,38 @@ export function statesOf(nodes) {
 const isPartitioned = (nodes) => nodes.some(({ state, side }) => state !== "left" && side !== 0);
 
 /**
- * The cuts, or else the packet loss and delays, in words. Empty if there are none.
  * @param {LocalNode[]} nodes
+ * @param {View} view
  */
-function linkFaultOf(nodes) {
-  const present = nodes.filter(({ state }) => state !== "left");
-  const names = new Set(present.map(({ name }) => name));
-  const cuts = present.flatMap(({ cut_from = [] }) => cut_from.filter((name) => names.has(name))).length / 2;
-  if (cuts > 0) return `${count(cuts, "link")} ${cuts === 1 ? "is" : "are"} cut`;
-  const lossy = present.filter(({ loss_percent }) => loss_percent);
-  if (lossy.length > 0) return `packets of ${namesOf(lossy)} are lost`;
-  const slow = present.filter(({ delay_ms }) => delay_ms);
-  return slow.length > 0 ? `packets of ${namesOf(slow)} are delayed` : "";
+const isPaused = (nodes, { node }) => nodes.some(({ name, state }) => name === node && state === "paused");
+
+/**
+ * The problems of a node. A paused node blames its runtime or its CPU, because it does not know of the pause.
+ * @param {LocalNode[]} nodes
+ * @param {View} view
+ * @returns {Problem[]}
+ */
+function problemsOf(nodes, view) {
+  if (!isPaused(nodes, view)) return view.problems;
+  const text = `the view of ${view.node} does not change during the pause; select ${view.node} and press Resume`;
+  return [{ kind: "paused", text }, ...view.problems.filter(({ kind }) => kind !== "stalled" && kind !== "late")];
 }
 
 /**
  * The verdict of a node. If the node lists all members as up, a fault that it does not know of comes first.
- * @param {LocalNode[]} nodes
+ * @param {Cluster} cluster
  * @param {View} view
  * @returns {Verdict}
  */
-function verdictOf(nodes, { node, verdict, sure, members, counts }) {
+function verdictOf({ nodes, link_fault }, view) {
+  const { node, verdict, sure, members, counts } = view;
+  if (isPaused(nodes, view)) return { tone: "failed", text: `${node} is paused` };
   if (!sure || counts.suspect + counts.down + counts.unreachable > 0) return verdict;
   const up = new Set(members.filter(({ status }) => status === "alive").map(({ name }) => name));
   const stopped = nodes.filter(({ name, state }) => up.has(name) && state !== "running" && state !== "left");
   const missing = nodes.filter(({ name, state }) => !up.has(name) && state === "running");
   const outage = isPartitioned(nodes) ? "the network is partitioned" : statesOf(stopped);
-  const fault = outage || linkFaultOf(nodes) || (missing.length > 0 && `the view lacks ${namesOf(missing)}`);
+  const fault = outage || link_fault || (missing.length > 0 && `the view lacks ${namesOf(missing)}`);
   if (!fault) return verdict;
   const reported = verdict.text[0].toLowerCase() + verdict.text.slice(1);
   return {
@@ -87,27 +92,24 @@ function verdictOf(nodes, { node, verdict, sure, members, counts }) {
 }
 
 /**
- * Whether the views agree. `views.summary` covers only the cluster's own running nodes, and ignores faults of links.
+ * Whether the views agree. `views.summary` covers only the cluster's own running nodes.
  * @param {Cluster} cluster
  * @param {string | undefined} shown The node whose view the page shows.
  * @param {number} outsiders The number of live members that joined from outside.
  */
-function summaryOf({ nodes, views }, shown, outsiders) {
+function summaryOf({ nodes, views, link_fault }, shown, outsiders) {
   const running = nodes.filter(({ state }) => state === "running");
   const oneView = `1 view among ${count(running.length, "node")}`;
-  const linkFault = linkFaultOf(nodes);
   if (views.verdict === "converged") {
     const side = nodes.find(({ name }) => name === shown)?.side;
-    if (!running.some((node) => node.side === side)) return "no node runs on this side of the partition";
-    const where = isPartitioned(nodes) ? " on this side of the partition" : "";
-    return linkFault ? `${oneView}${where}, but ${linkFault}` : views.summary + where;
+    return running.some((node) => node.side === side) ? views.summary : "no node runs on this side of the partition";
   }
   if (outsiders === 0) return views.summary;
   const uncounted = `; not counted: ${count(outsiders, "member")} that joined from outside`;
   if (views.verdict !== "unknown") return views.summary + uncounted;
   // Members that joined from outside are on side 0.
   if (running.some(({ side }) => side !== 0)) return `${oneView}: still converging, the network was cut${uncounted}`;
-  return linkFault ? `${oneView}, but ${linkFault}${uncounted}` : views.summary;
+  return link_fault ? `${oneView}, but ${link_fault}${uncounted}` : views.summary;
 }
 
 /**
@@ -118,8 +120,9 @@ function summaryOf({ nodes, views }, shown, outsiders) {
  * @returns {(links: Links | null) => Links}
  */
 export const withLocalViews =
-  ({ nodes, views }, shown) =>
+  (cluster, shown) =>
   (links) => {
+    const { nodes, views, link_fault } = cluster;
     const viewIds = new Map(nodes.map(({ name, view_id }) => [name, view_id]));
     const asked = new Map(links?.reports.map((report) => [report.node, report.links]));
     const cut = new Map(Object.entries(views.unreachable_from ?? {}));
@@ -145,13 +148,14 @@ export const withLocalViews =
     const isUnchanged =
       stopped.length === 0 &&
       !isPartitioned(nodes) &&
-      !linkFaultOf(nodes) &&
+      !link_fault &&
       links?.reports.every(({ node, view_id }) => !viewIds.has(node) || viewIds.get(node) === view_id);
     const isComplete = views.verdict !== "unknown" || outside.length === 0 || !isUnchanged;
     return {
-      summary: isComplete ? summaryOf({ nodes, views }, shown, [...live].filter(isOutside).length) : links?.summary,
+      summary: isComplete ? summaryOf(cluster, shown, [...live].filter(isOutside).length) : links?.summary,
       isComplete,
-      verdictOf: (view) => verdictOf(nodes, view),
+      verdictOf: (view) => verdictOf(cluster, view),
+      problemsOf: (view) => problemsOf(nodes, view),
       reports: [...own, ...outside],
       silent: [...stopped.map(({ name }) => name), ...(links?.silent.filter(isOutside) ?? [])],
       at: links && outside.length > 0 ? links.at : Date.now(),

@@ -1,9 +1,10 @@
 // The controls of a local cluster: faults, and the choice of the node whose view the page shows. Only
 // `headcount local` serves this file.
 
-import { $, h, patch } from "./dom.js";
+import { $, h, keepingFocus, patch } from "./dom.js";
 import { amendLinks, followNode } from "./feed.js";
 import { statesOf, withLocalViews } from "./local-views.js";
+import { set } from "./store.js";
 import { capitalised, list } from "./words.js";
 
 /** @import { Cluster, LocalNode } from "./local-views.js" */
@@ -34,8 +35,8 @@ const ROOMY_MAX = 16;
 /** Controls that take more of the window's height scroll away with the page. */
 const STICKY_SHARE_MAX = 0.4;
 
-/** @type {Record<string, number>} */
-const STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
+/** Node buttons that take more of the window's height would push the verdict off the first screen. */
+const ABOVE_VERDICT_SHARE_MAX = 0.3;
 
 const HINT = "Select nodes, then choose what happens to them.";
 const NO_ANSWER = { text: "The local cluster does not answer.", isError: true };
@@ -45,8 +46,11 @@ let cluster = null;
 /** @type {Set<string>} */
 const selected = new Set();
 let note = { text: HINT, isError: false };
+const addressedNode = () => new URLSearchParams(location.search).get("node");
+/** The node that the address named when the page last read or wrote it. */
+let inAddress = addressedNode();
 /** The node whose view the reader has chosen, or to which the page has moved. */
-let wanted = new URLSearchParams(location.search).get("node");
+let wanted = inAddress;
 /** @type {string | undefined} The node whose view the page shows. */
 let shown;
 /** Counts the answers to actions, so that a slower poll does not undo one. */
@@ -71,8 +75,9 @@ const hasView = ({ state }) => state === "running" || state === "paused";
  * @param {string} reason Empty if the reader has chosen the node.
  */
 function want(name, reason) {
-  wanted = name;
-  history.replaceState(null, "", `?node=${name}${location.hash}`);
+  wanted = inAddress = name;
+  // Back undoes only the reader's own choices.
+  history[reason ? "replaceState" : "pushState"](null, "", `?node=${name}${location.hash}`);
   patch(moveNote, reason);
 }
 
@@ -82,13 +87,18 @@ function want(name, reason) {
  * @param {string[]} ending Nodes that are about to stop.
  */
 function chooseView(ending = []) {
-  const nodes = cluster?.nodes.filter((node) => hasView(node) && !ending.includes(node.name)) ?? [];
+  if (!cluster) return;
+  const nodes = cluster.nodes.filter((node) => hasView(node) && !ending.includes(node.name));
   const node = nodes.find(({ name }) => name === wanted) ?? nodes.find(({ state }) => state === "running") ?? nodes[0];
-  if (node && wanted && node.name !== wanted) want(node.name, `moved here because ${wanted} was not running`);
+  if (node && wanted && node.name !== wanted) {
+    const exists = cluster.nodes.some(({ name }) => name === wanted);
+    want(node.name, `moved here because ${exists ? `${wanted} was not running` : `there is no node ${wanted}`}`);
+  }
   wanted ??= node?.name ?? null;
   if (node && node.name !== shown) followNode(`/local/nodes/${node.name}`);
+  if (!node) set({ lost: true });
   shown = node?.name;
-  if (cluster) amendLinks(withLocalViews(cluster, shown));
+  amendLinks(withLocalViews(cluster, shown));
 }
 
 /** @param {LocalNode} node */
@@ -170,7 +180,10 @@ function draw() {
       h("p", { id: "local-note", class: isError && "error", "aria-live": "polite" }, text + limits),
     ),
   );
-  if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
+  // A node that changes its side gets a new button.
+  const name = focused instanceof HTMLElement && focused.dataset.node;
+  const target = name ? panel.querySelector(`[data-node="${name}"]`) : focused;
+  if (target instanceof HTMLElement && target !== document.activeElement) target.focus({ preventScroll: true });
   patch(
     chooser,
     nodes.map((node) => h("option", { key: node.name, disabled: !hasView(node) }, node.name)),
@@ -240,6 +253,34 @@ function toggle(name) {
 function measurePanel() {
   document.documentElement.style.setProperty("--local-height", `${panel.offsetHeight}px`);
   panel.classList.toggle("tall", panel.offsetHeight > STICKY_SHARE_MAX * innerHeight);
+  // The note is not measured, so that the panel does not move while the reader selects nodes.
+  const isAbove = (panel.querySelector(".sides")?.offsetHeight ?? 0) <= ABOVE_VERDICT_SHARE_MAX * innerHeight;
+  if (isAbove === (panel === document.body.firstElementChild)) return;
+  keepingFocus(() => document.querySelector("header")?.[isAbove ? "before" : "after"](panel));
+}
+
+/**
+ * The node button to which a key moves the focus. Undefined for other keys.
+ * @param {HTMLElement[]} buttons
+ * @param {HTMLElement} from
+ * @param {string} key
+ */
+function buttonAfter(buttons, from, key) {
+  const index = buttons.indexOf(from);
+  const origin = from.getBoundingClientRect();
+  /** The nearest button in the first other row of these candidates. */
+  const inNextRow = (/** @type {HTMLElement[]} */ candidates) => {
+    const boxes = candidates.map((button) => ({ button, box: button.getBoundingClientRect() }));
+    const isLevel = (/** @type {DOMRect} */ a, /** @type {DOMRect} */ b) => Math.abs(a.y - b.y) < a.height / 2;
+    const distance = (/** @type {DOMRect} */ box) => Math.abs(box.left + box.right - origin.left - origin.right);
+    const others = boxes.filter(({ box }) => !isLevel(box, origin));
+    const row = others.filter(({ box }) => isLevel(box, others[0].box));
+    return row.sort((a, b) => distance(a.box) - distance(b.box))[0]?.button ?? from;
+  };
+  if (key === "ArrowDown") return inNextRow(buttons.slice(index + 1));
+  if (key === "ArrowUp") return inNextRow(buttons.slice(0, index).reverse());
+  const target = { ArrowRight: (index + 1) % buttons.length, ArrowLeft: index - 1, Home: 0, End: -1 }[key];
+  return target === undefined ? undefined : buttons.at(target);
 }
 
 async function poll() {
@@ -252,6 +293,7 @@ async function poll() {
     }
   } catch {
     isLost = true;
+    if (!cluster) set({ lost: true });
     draw();
   }
   // Large clusters are asked less often.
@@ -267,10 +309,10 @@ panel.addEventListener("click", (/** @type {MouseEvent} */ { target, detail: cli
 });
 panel.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => {
   const buttons = [...panel.querySelectorAll(".node")];
-  const [index, step] = [buttons.indexOf(event.target), STEPS[event.key]];
-  if (index < 0 || !step || event.altKey || event.metaKey) return;
+  const from = buttons.find((button) => button === event.target);
+  const next = from && buttonAfter(buttons, from, event.key);
+  if (!next || event.altKey || event.metaKey) return;
   event.preventDefault();
-  const next = buttons.at((index + step) % buttons.length);
   reached = next.dataset.node;
   next.focus();
   draw();
@@ -280,6 +322,13 @@ addEventListener("resize", measurePanel);
 chooser.addEventListener("change", () => {
   want(chooser.value, "");
   chooseView();
+});
+addEventListener("popstate", () => {
+  if (addressedNode() === inAddress) return;
+  wanted = inAddress = addressedNode();
+  patch(moveNote);
+  chooseView();
+  draw();
 });
 document.body.prepend(panel);
 $("observer")?.after(h("label", { id: "chooser" }, "seen from ", chooser, " ", moveNote));

@@ -63,6 +63,10 @@ pub struct Ledger {
     pause: Pause,
     /// Grows with each order that begins or ends a pause.
     pause_id: u64,
+    /// The holder has not reported since the pause began that its service is promoted. It may have
+    /// demoted the service without releasing its lease. Release 0.3.0 ignores and drops this mark.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_pause_unconfirmed: bool,
     /// The replication settings of the current or last leader, which determine the hosts that have
     /// its writes.
     rule: Option<Rule>,

@@ -16,7 +16,7 @@ fn reports(agent: &Agent, kind: &str) -> bool {
 }
 
 #[test]
-fn a_member_that_fails_repeatedly_stays_damped_after_undrain_until_its_tags_are_unique() {
+fn a_member_that_fails_repeatedly_is_shown_as_damped_until_undrain() {
     let flags = ["--detection-time", "2s"];
     let a = Agent::start_with("a", &[], &flags);
     let [b, c] = ["b", "c"].map(|name| Agent::start_with(name, &[&a.gossip], &flags));
@@ -30,11 +30,14 @@ fn a_member_that_fails_repeatedly_stays_damped_after_undrain_until_its_tags_are_
         eventually("c is back", || shown("status") == "alive");
     }
     eventually("c is damped", || reports(&a, "damped") && reports(&c, "damped"));
-    let said = run(&c, &["undrain"]);
-    assert!(said.contains("damping"), "{said}");
-    assert_eq!(shown("serving"), "starting");
+    c.send("PUT", "/v1/serving", r#"{"serving": "serving"}"#);
+    assert_eq!(c.get("/v1/serving")["serving"], "starting");
+    for arguments in [&["members"][..], &["members", "--wide"]] {
+        let table = run(&a, arguments);
+        assert!(table.contains("damped after repeated failures"), "{table}");
+    }
 
-    run(&c, &["tag", "set", "role=api"]);
+    assert_eq!(run(&c, &["undrain"]), "this member gets work again\n");
     eventually("c serves", || shown("serving") == "serving");
     eventually("c is reported", || reports(&a, "flapping") && reports(&c, "flapping"));
 }

@@ -32,7 +32,7 @@ pub(crate) use history::Transition;
 pub(crate) use link::LinkFault;
 pub(crate) use name_order::{natural, sorted};
 pub(crate) use overall::Assessment;
-pub(crate) use problems::{general_problems, is_own_problem, lossy_peers, partition};
+pub(crate) use problems::{general_problems, is_damped, is_own_problem, lossy_peers, partition};
 pub(crate) use sample::SampledConvergence;
 pub(crate) use state::{State, is_refused, replaced_count, successor, vitals};
 pub(crate) use views::{Entry, Row, Seen, Sighting, Views};

@@ -28,3 +28,9 @@ pub(crate) fn lossy_peers(view: &View) -> impl Iterator<Item = &str> {
 pub(crate) fn is_own_problem(problem: &Problem) -> bool {
     problem.about.is_none() || problem.kind.starts_with("seed_")
 }
+
+/// Whether this member publishes `starting` because of flap damping.
+pub(crate) fn is_damped(name: &str, view: &View) -> bool {
+    let mut damped = view.problems.iter().filter(|problem| ProblemKind::Damped.matches(problem));
+    damped.any(|problem| problem.about.as_deref() == Some(name))
+}

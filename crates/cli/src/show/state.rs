@@ -1,12 +1,15 @@
 //! The state of a member in words and signs, for commands and the page.
 
 use headcount::internal::SESSION_TAG;
-use headcount::view::{AccusationView, ClaimView, MemberView};
+use headcount::view::{AccusationView, ClaimView, MemberView, View};
 
-use crate::assessment::{State, Transition};
+use crate::assessment::{State, Transition, is_damped};
 use crate::show::format::{age, list};
 use crate::show::table::Cell;
 use crate::show::terminal::Colour;
+
+/// The remark on a member that publishes `starting` because of flap damping.
+pub(crate) const DAMPED: &str = "damped after repeated failures";
 
 /// What to do about a suspect member.
 pub(crate) const SUSPECT_ADVICE: &str =
@@ -112,9 +115,10 @@ fn accused(member: &MemberView, accusation: Option<&AccusationView>) -> String {
 }
 
 /// What is special about a live member: where it is, and what limits it.
-pub(crate) fn remarks(member: &MemberView) -> String {
+pub(crate) fn remarks(member: &MemberView, view: &View) -> String {
     let serving = match member.serving.as_str() {
         "serving" => None,
+        "starting" if is_damped(&member.name, view) => Some(DAMPED.to_owned()),
         other => Some(other.replace('_', " ")),
     };
     let zone = Some(member.zone.clone()).filter(|zone| !zone.is_empty());

@@ -257,7 +257,9 @@ impl Diagnosis<'_> {
         let message = format!(
             "it has failed repeatedly, so it is damped and takes no work for another {left}"
         );
-        Some(ProblemKind::Damped.public(message, "check its network and the load of its machine"))
+        let remedy = "find out why it stalls or loses its network; on an agent, `headcount undrain` \
+                      ends the damping";
+        Some(ProblemKind::Damped.public(message, remedy))
     }
 
     fn of_flapping(&self, member: &Member) -> Option<Problem> {

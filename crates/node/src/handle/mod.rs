@@ -500,6 +500,13 @@ impl Node {
         self.set_own(OwnAttributes::Serving(serving)).await
     }
 
+    /// Ends this node's flap damping, until its next outage.
+    pub(crate) async fn end_damping(&self) -> Result<(), NodeError> {
+        self.command(Command::EndDamping).await?;
+        self.published().await;
+        Ok(())
+    }
+
     /// Sets the load that this node reports with every heartbeat, in percent; values above 100
     /// count as 100. `None` reports no load.
     ///

@@ -29,6 +29,8 @@ pub(crate) enum Command {
     UnheardSeeds(oneshot::Sender<Option<Problem>>),
     /// Change this node's own attributes.
     SetAttributes(OwnAttributes, oneshot::Sender<Result<(), headcount_swim::Error>>),
+    /// End this node's flap damping.
+    EndDamping,
     /// Report this node's load, in percent, with every heartbeat.
     SetLoad(Option<u8>),
     /// Change the detector and the detection time of the whole cluster.

@@ -75,4 +75,8 @@ impl FailureDetector {
     pub(crate) fn follow_damping(&mut self, cx: &Context<'_>) {
         self.rejoin.follow_damping(cx, &mut base_of!(self));
     }
+
+    pub(crate) fn end_damping(&mut self) {
+        self.rejoin.end_damping(&mut base_of!(self));
+    }
 }

@@ -4,10 +4,10 @@ use headcount::view::VitalsView;
 use headcount::view::{MemberView, View};
 
 use crate::assessment::vitals;
-use crate::assessment::{State, is_sure, is_unreachable, successor};
+use crate::assessment::{State, is_damped, is_sure, is_unreachable, successor};
 use crate::filter::Filter;
 use crate::show::format::{age, plural};
-use crate::show::state::{accusers, reason_of, remarks};
+use crate::show::state::{DAMPED, accusers, reason_of, remarks};
 use crate::show::table::{Cell, fit_cells, fold};
 use crate::show::terminal::Terminal;
 
@@ -136,10 +136,10 @@ fn remarks_and_accusers(state: State, member: &MemberView, view: &View) -> (Stri
             };
             (reason_of(member, accusation), who)
         }
-        _ if !is_sure(view) => (remarks(member), "last known".to_owned()),
+        _ if !is_sure(view) => (remarks(member, view), "last known".to_owned()),
         _ => {
             let own = if member.name == view.node { "this node" } else { "" };
-            (remarks(member), own.to_owned())
+            (remarks(member, view), own.to_owned())
         }
     }
 }
@@ -153,6 +153,7 @@ fn wide_row(state: State, member: &MemberView, vitals: VitalsView, view: &View) 
             format!("{why}; {who}")
         }
         (why, _) if matches!(state, State::Down | State::Suspect) => why,
+        _ if is_damped(&member.name, view) => DAMPED.to_owned(),
         (_, own) if member.conditions().is_empty() => own,
         _ => member.conditions().join(", "),
     };

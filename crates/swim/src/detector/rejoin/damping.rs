@@ -4,7 +4,7 @@
 //! ```text
 //!   declared failed, and no member answered this node then ──> an outage
 //!   the fourth outage within ten minutes ──> publishes `Starting` with its refutation
-//!   three minutes without an outage, or under half of its pool serves ──> publishes the application's state again
+//!   three minutes without an outage, under half of its pool serves, or `undrain` ──> publishes the application's state again
 //! ```
 //! A *pool* is the live members with the same tags and zone. Every selection by tags or zone
 //! consists of whole pools, so damping empties none.
@@ -113,6 +113,11 @@ impl Rejoin {
     pub(super) fn count_outage(&mut self, cx: &Context<'_>, base: &mut Base<'_>) {
         self.damping.count(cx.now);
         self.follow_damping(cx, base);
+    }
+
+    pub(in crate::detector) fn end_damping(&mut self, base: &mut Base<'_>) {
+        self.damping.until = None;
+        base.conclude(Conclusion::PublishServing);
     }
 
     /// Once per period, and after each outage.

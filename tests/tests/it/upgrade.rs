@@ -257,3 +257,20 @@ fn the_previous_release_reads_the_state_file() {
     // The host of b refuses connections, so the agent reports b but has no doubt.
     eventually("it misses b", || agent.get("/v1/view").to_string().contains("old_peers"));
 }
+
+#[test]
+fn members_that_have_met_each_other_first_take_the_parameters_of_an_older_previous_release() {
+    let Some(previous) = previous() else { return };
+    let flags = ["--cluster", "origins", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+    let start = |program: &Path, name: &str, more: &[&str]| {
+        let mut command = Command::new(program);
+        command.args(["agent", "--name", name]).args(flags).args(more);
+        Agent::spawn(name, command)
+    };
+    let old = start(&previous, "old", &["--detection-time", "10s"]);
+    let a = start(program(), "a", &[]);
+    let b = start(program(), "b", &["--seed", &a.gossip]);
+    eventually("the new members meet", || b.members().len() == 2);
+    assert!(run(&b, &format!("join {}", old.gossip)).status.success());
+    eventually("b has the older time", || b.get("/v1/parameters")["detection_time_s"] == 10.0);
+}

@@ -38,7 +38,7 @@ impl SettingsWatch {
         }));
         self.conflict.set(engine.parameter_conflict().map(|reason| {
             let remedy = Remedy::from("give all members the same parameters") + set();
-            ProblemKind::ParametersDiffer.public(reason, remedy + ", or upgrade this node")
+            ProblemKind::ParametersDiffer.public(reason, remedy + ", or upgrade the oldest members")
         }));
     }
 }

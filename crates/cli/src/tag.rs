@@ -1,6 +1,6 @@
 //! The syntax of tags in flags, filters, variables and files: `KEY=VALUE`.
 
-use headcount::internal::{SESSION_TAG, text};
+use headcount::internal::{RESTART_TAG, SESSION_TAG, text};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The characters of a tag that a query escapes.
@@ -48,9 +48,6 @@ pub(crate) fn of_file(text: &str) -> Result<(String, String), String> {
 pub(crate) fn unchecked(text: &str) -> Result<(String, String), String> {
     parse(text, Place::Word)
 }
-
-/// An agent sets this tag when it leaves in order to restart, so that `watch` can keep its service.
-pub(crate) const RESTART_TAG: &str = "headcount.restart";
 
 /// Refuses the key of a tag that no user may set, because it changes how others treat the member.
 pub(crate) fn check_key(key: &str) -> Result<(), String> {

@@ -30,6 +30,10 @@ impl EndedPeers {
         &self.0
     }
 
+    pub(super) fn without(&self, is_excepted: impl Fn(&str) -> bool) -> EndedPeers {
+        EndedPeers(self.0.iter().filter(|name| !is_excepted(name)).cloned().collect())
+    }
+
     /// A session ends with its agent.
     pub(super) fn contains(&self, member: &MemberView) -> bool {
         self.0.contains(&member.name)

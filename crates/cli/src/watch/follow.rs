@@ -125,8 +125,14 @@ async fn read_views(
                 ));
             }
             trust.check(view, begun).inspect_err(|_| {
+                // An untrusted view cannot tell whether the restarting members are over half.
+                let ended = ended.without(|name| {
+                    selector.fails_open
+                        && restarts.contains(name)
+                        && !evicted.names().contains(name)
+                });
                 if let Some(mut rest) =
-                    kept_selection.as_mut().and_then(|it| it.update(ended, view))
+                    kept_selection.as_mut().and_then(|it| it.update(&ended, view))
                 {
                     selector.explain(&mut rest, evicted.names());
                     sender.send_if_modified(|latest| replace(latest, Arc::new(rest), begun));

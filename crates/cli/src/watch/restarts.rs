@@ -3,10 +3,14 @@
 //! An agent that leaves in order to restart says so with [`RESTART_TAG`]. Its member is *restarting*
 //! from that leave until it has returned and is no longer `starting`. A member that leaves without
 //! the tag, as in a scale-in, is never kept.
+//!
+//! While the local agent restarts, `watch` sees no leaves. So the members that served before count
+//! as restarting until the new process lists them as live.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use headcount::internal::RESTART_TAG;
 use headcount::view::{MemberView, View};
 use tokio::time::Instant;
 
@@ -14,14 +18,23 @@ use super::recent::find;
 use super::selection::Selector;
 use crate::assessment::State;
 use crate::filter::is_serving;
-use crate::tag::RESTART_TAG;
 
 /// An agent that is away for longer may not return.
 const RESTART_MAX: Duration = Duration::from_secs(60);
 
-/// The restarting members, each with its last record and the end of its time.
 #[derive(Default)]
-pub(super) struct Restarts(BTreeMap<String, (MemberView, Instant)>);
+pub(super) struct Restarts {
+    /// The restarting members, each with its last record and the end of its time.
+    members: BTreeMap<String, (MemberView, Instant)>,
+    last_view: Option<LastView>,
+}
+
+struct LastView {
+    at: Instant,
+    /// That of the local agent.
+    generation: u64,
+    serving: Vec<MemberView>,
+}
 
 impl Restarts {
     /// Follows any view, trusted or not, and removes the tag from it.
@@ -31,15 +44,33 @@ impl Restarts {
             if is_marked && State::of(member) == State::Left {
                 let age = Duration::try_from_secs_f64(member.since_s).unwrap_or_default();
                 let until = now + RESTART_MAX.saturating_sub(age);
-                self.0.insert(member.name.clone(), (member.clone(), until));
+                self.members.insert(member.name.clone(), (member.clone(), until));
             }
         }
 
-        self.0.retain(|name, (left, until)| {
-            let returned = find(view, name).filter(|it| it.generation > left.generation);
-            let is_starting = |it: &MemberView| State::of(it).is_live() && it.serving == "starting";
-            now < *until && returned.is_none_or(is_starting)
+        if let Some(&MemberView { generation, .. }) = find(view, &view.node) {
+            let serving = serving(view).cloned().collect();
+            let last = self.last_view.replace(LastView { at: now, generation, serving });
+            if let Some(LastView { at, serving, .. }) =
+                last.filter(|it| it.generation != generation)
+            {
+                let unseen =
+                    serving.into_iter().map(|it| (it.name.clone(), (it, at + RESTART_MAX)));
+                self.members.extend(unseen);
+            }
+        }
+
+        self.members.retain(|name, (before, until)| {
+            let is_restarting = |member: &MemberView| match member.generation > before.generation {
+                true => State::of(member).is_live() && member.serving == "starting",
+                false => !State::of(member).is_live(),
+            };
+            now < *until && find(view, name).is_none_or(is_restarting)
         });
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.members.contains_key(name)
     }
 
     /// If over half of the matching members that serve or restart are restarting, shows those as
@@ -55,12 +86,11 @@ impl Restarts {
             let member = returned.unwrap_or(left).clone();
             MemberView { status: "alive".to_owned(), serving: "serving".to_owned(), ..member }
         };
-        let restarting = self.0.values().map(as_serving);
+        let restarting = self.members.values().map(as_serving);
         let restarting = Vec::from_iter(
             restarting.filter(|it| selector.has_its_tags(it) && !evicted.contains(&it.name)),
         );
-        let serving = view.members.iter().filter(|it| State::of(it).is_live() && is_serving(it));
-        if restarting.len() <= serving.filter(|it| selector.has_its_tags(it)).count() {
+        if restarting.len() <= serving(view).filter(|it| selector.has_its_tags(it)).count() {
             return Vec::new();
         }
 
@@ -73,6 +103,10 @@ impl Restarts {
         }
         names
     }
+}
+
+fn serving(view: &View) -> impl Iterator<Item = &MemberView> {
+    view.members.iter().filter(|member| State::of(member).is_live() && is_serving(member))
 }
 
 #[cfg(test)]
@@ -97,7 +131,8 @@ mod tests {
         Some(MemberView { generation, serving, tags, ..member(&name.to_string(), status) })
     }
 
-    /// Each step is `SECOND STATES KEPT`. All leaves are at second 0, and the member e is evicted.
+    /// Each step is `SECOND STATES KEPT`. All leaves are at second 0, the local agent is a,
+    /// and e is evicted.
     fn assert_steps(steps: &str) {
         let (mut restarts, start) = (Restarts::default(), Instant::now());
         for step in steps.split(", ") {
@@ -106,6 +141,7 @@ mod tests {
             let members =
                 ('a'..).zip(words[1].chars()).filter_map(|it| member_in_state(it.0, it.1));
             let mut view = view(members.map(|member| MemberView { since_s, ..member }).collect());
+            view.node = "a".to_owned();
             restarts.follow(&mut view, start + Duration::from_secs_f64(since_s));
             let kept = restarts.put_back(&mut view, &Selector::default(), &["e".to_owned()].into());
             assert_eq!(kept.concat(), words[2].replace('-', ""), "at {step} of {steps}");
@@ -118,6 +154,12 @@ mod tests {
     fn restarting_members_are_kept_while_they_are_over_half() {
         assert_steps("0 R+++ -, 0 RR++ -, 0 RRR+ abc, 4 SSS+ abc, 5 NSS+ -");
         assert_steps("0 RRRR abcd, 2 --RR abcd, 4 DF-- cd");
+    }
+
+    #[test]
+    fn members_that_vanish_while_the_local_agent_restarts_count_as_restarting() {
+        assert_steps("0 ++++ -, 4 N--- bcd, 5 NS-L bcd, 6 NN+- -");
+        assert_steps("0 ++++ -, 60 N--- -");
     }
 
     #[test]

@@ -23,6 +23,10 @@ pub const RESTART_GRACE: Duration = Duration::from_secs(1);
 /// The tag of an HTTP session, which holds the name of its agent.
 pub const SESSION_TAG: &str = "session";
 
+/// A member sets this tag just before it leaves in order to restart.
+#[doc(hidden)]
+pub const RESTART_TAG: &str = "headcount.restart";
+
 /// The name of the agent, if the member carries the tag of an HTTP session.
 pub(crate) fn agent_of(member: &Attributes) -> Option<&str> {
     member.tags.get(SESSION_TAG).map(String::as_str).filter(|agent| *agent != member.name.as_str())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::net::{self, Net, address, config, id, identity, name};
 use headcount_state::{OwnAttributes, Status, Tags, Time};
-use headcount_swim::{Config, Engine, Event, Exchange};
+use headcount_swim::{Config, Engine, Event, Exchange, RESTART_TAG};
 use headcount_wire::{Body, ClusterId, DatagramMessage, TablePart};
 
 fn tags(value: &str) -> OwnAttributes {
@@ -273,4 +273,18 @@ fn attributes_that_do_not_fit_into_a_datagram_are_refused() {
     assert!(engine.set_own(headcount_state::Time::ZERO, change).is_err());
     assert!(engine.table().own_attributes().tags.is_empty());
     assert!(!std::iter::from_fn(|| engine.poll_event()).any(|e| matches!(e, Event::Updated(_))));
+}
+
+#[test]
+fn the_tag_of_a_restart_reaches_a_node_that_hears_of_the_leave_only_by_gossip() {
+    let mut net = Net::converged(4, &config());
+    net.passes = Box::new(|from, to| (from, to) != (0, 3));
+    net.streams = false;
+    let (now, tags) = (net.now, Tags::from([(RESTART_TAG.to_owned(), "1".to_owned())]));
+    net.engine(0).set_own(now, OwnAttributes::Tags(tags.clone())).expect("it fits");
+    net.engine(0).leave(now);
+    assert!(
+        net.run_until(now + Duration::from_secs(5), |net| net.status(3, 0) == Some(Status::Left))
+    );
+    assert_eq!(*net.engine(3).member(id(0)).expect("a record").tags(), tags);
 }

@@ -269,6 +269,7 @@ fn a_ticket_is_not_made_with_a_seed_that_can_never_resolve() {
         ("logs..test", "empty part"),
         ("logs*.test", "no host name contains"),
         ("10.0.0.300", "no valid IP address"),
+        ("7946", "127.0.0.1:7946"),
     ] {
         assert_refused(&["ticket", "--new", "--seed", seed], &[cause]);
     }

@@ -10,12 +10,9 @@ use humantime::format_duration;
 use crate::agent::handlers::error::Refusal;
 use crate::api::LEAVE_DEADLINE;
 use crate::api::error::Code;
-use crate::local::cluster::{Cluster, NODES_MAX, Slot, State};
+use crate::local::cluster::{Cluster, NAMES_WIDTH, NODES_MAX, Slot, State};
 use crate::local::network::{FIRST_SIDE, HostId, Hosts};
 use crate::show::names::ranges;
-
-/// A list of names in a message takes at most this many columns.
-pub(crate) const NAMES_WIDTH: usize = 40;
 
 /// The kind of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use crate::agent::serving::ServingControl;
 use crate::assessment::{Seen, Views};
-use crate::local::action::NAMES_WIDTH;
 use crate::local::impairment::Impairment;
 use crate::local::network::{FIRST_SIDE, HostId, Network, Power};
 use crate::local::observations::Observations;
@@ -27,6 +26,9 @@ pub(crate) const CLUSTER: &str = "local";
 
 /// Each node needs three file descriptors, and many systems allow 1,024 per process.
 pub(crate) const NODES_MAX: usize = 256;
+
+/// A list of names in a message takes at most this many columns.
+pub(crate) const NAMES_WIDTH: usize = 40;
 
 /// File descriptors that a node with fast crash detection needs: nine permanently, and some for
 /// short connections.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use headcount::Node;
 use tokio::time::Instant;
 
-use crate::local::action::NAMES_WIDTH;
+use crate::local::cluster::NAMES_WIDTH;
 use crate::local::cluster::{Cluster, State};
 use crate::local::observations::Change;
 use crate::show::names::ranges;

@@ -8,8 +8,8 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::agent::handlers::error::Refusal;
-use crate::local::action::{Action, NAMES_WIDTH, find_range, invalid};
-use crate::local::cluster::Cluster;
+use crate::local::action::{Action, find_range, invalid};
+use crate::local::cluster::{Cluster, NAMES_WIDTH};
 use crate::local::impairment::LinkChange;
 use crate::local::network::HostId;
 use crate::show::names::ranges;

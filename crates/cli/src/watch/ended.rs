@@ -1,7 +1,8 @@
 //! The peers that have *ended*: they have left, or are forgotten, evicted or proven dead.
 //!
 //! Several rules make `watch` keep a peer that the agent no longer shows as live, because the fault
-//! may be the agent's own. None of these rules may keep a peer that has ended.
+//! may be the agent's own. None of these rules may keep a peer that has ended, unless
+//! it is [restarting](super::restarts).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

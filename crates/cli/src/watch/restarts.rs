@@ -2,10 +2,10 @@
 //!
 //! An agent that leaves in order to restart says so with [`RESTART_TAG`]. Its member is *restarting*
 //! from that leave until it has returned and is no longer `starting`. A member that leaves without
-//! the tag, as in a scale-in, is never kept.
+//! the tag, as in a scale-in, is not kept.
 //!
-//! While the local agent restarts, `watch` sees no leaves. So the members that served before count
-//! as restarting until the new process lists them as live.
+//! The exception: while the local agent restarts, `watch` sees no leaves. So the members that served
+//! before, sessions included, count as restarting until the new process lists them as live or failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Restarts {
         self.members.retain(|name, (before, until)| {
             let is_restarting = |member: &MemberView| match member.generation > before.generation {
                 true => State::of(member).is_live() && member.serving == "starting",
-                false => !State::of(member).is_live(),
+                false => State::of(member) == State::Left,
             };
             now < *until && find(view, name).is_none_or(is_restarting)
         });
@@ -115,7 +115,7 @@ mod tests {
     use crate::show::summary::tests::{member, view};
 
     /// `R` has left to restart, and `L` for good. `S` has returned as `starting`, `N` as serving, and
-    /// `D` drained. `F` has returned and failed. The view lacks `-`.
+    /// `D` drained. `F` has returned and failed, and `K` has only failed. The view lacks `-`.
     fn member_in_state(name: char, state: char) -> Option<MemberView> {
         let (status, serving, generation) = match state {
             '+' => ("alive", "serving", 1),
@@ -123,6 +123,7 @@ mod tests {
             'S' => ("alive", "starting", 2),
             'N' => ("alive", "serving", 2),
             'D' => ("alive", "draining", 2),
+            'K' => ("failed", "serving", 1),
             'F' => ("failed", "starting", 2),
             _ => return None,
         };
@@ -160,6 +161,7 @@ mod tests {
     fn members_that_vanish_while_the_local_agent_restarts_count_as_restarting() {
         assert_steps("0 ++++ -, 4 N--- bcd, 5 NS-L bcd, 6 NN+- -");
         assert_steps("0 ++++ -, 60 N--- -");
+        assert_steps("0 ++++ -, 4 N--- bcd, 9 NKKK -, 10 N--- -");
     }
 
     #[test]

@@ -19,6 +19,8 @@
 //! It is a layer around the engine, so that a review covers one small crate, and a transport that
 //! encrypts can leave it out.
 
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+mod cipher;
 mod comment;
 mod datagram;
 mod key;

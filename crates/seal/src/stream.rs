@@ -18,8 +18,12 @@
 
 use headcount_state::{KeyId, KeyIds};
 use headcount_wire::MAGIC;
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+use snow::resolvers::DefaultResolver as Resolver;
 use snow::{Builder, HandshakeState, TransportState};
 
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+use crate::cipher::Resolver;
 use crate::datagram::FORMAT_SEALED;
 use crate::key::Key;
 use crate::keyring::Keyring;
@@ -186,7 +190,7 @@ fn builder<'a>(
     prologue: &'a [u8; PREAMBLE_BYTES],
 ) -> Result<Builder<'a>, NotOpened> {
     let params = PATTERN.parse().map_err(|_: snow::Error| NotOpened)?;
-    let builder = Builder::new(params).psk(0, secret);
+    let builder = Builder::with_resolver(params, Box::new(Resolver)).psk(0, secret);
     builder.and_then(|builder| builder.prologue(prologue)).map_err(|_| NotOpened)
 }
 

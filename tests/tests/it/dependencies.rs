@@ -13,11 +13,11 @@ fn crates(package: &str) -> BTreeSet<String> {
     String::from_utf8_lossy(&listed.stdout).lines().map(words).collect()
 }
 
-/// 29 of these crates are cryptography, 4 decode text, and 2 encode the values of named maps. 34 of the
+/// 30 of these crates are cryptography, 4 decode text, and 2 encode the values of named maps. 34 of the
 /// program's are the consensus of the voters.
 #[test]
 fn the_program_and_the_library_need_few_crates() {
-    for (package, most) in [("headcount-cli", 225), ("headcount", 106)] {
+    for (package, most) in [("headcount-cli", 226), ("headcount", 107)] {
         let needed = crates(package);
         assert!(needed.len() <= most, "{package} needs {}: {needed:#?}", needed.len());
     }

@@ -86,7 +86,7 @@ crates/node/src/rpc
     attempt
     in_flight
     service
-    request
+    peers request
     capacity
     admission
     answer_times backlog counts progress

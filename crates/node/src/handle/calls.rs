@@ -116,7 +116,12 @@ impl Node {
     /// | bytes of requests in flight at a node, in each direction | 52 MiB, and 5 MiB more for each level of nested calls |
     /// | bytes of large requests that a node is still reading | 64 MiB |
     ///
-    /// A call takes one slot for each 256 KiB of its request, which gives the limit in bytes.
+    /// The limits on calls in flight are those of a process that may open 1,024 files. Each further
+    /// 1,024 add as many again, up to five times the numbers. That applies to small requests, of up
+    /// to 256 KiB divided by that factor, and only as far as both members have the files. A node
+    /// with a custom transport keeps the numbers of the table.
+    ///
+    /// A larger request counts as one call for each 256 KiB, which gives the limit in bytes.
     /// Answers take no slots. The limits for one service and one peer shrink as the node fills up,
     /// so that a stuck handler or a dead member cannot take all slots. Calls made by a handler have
     /// slots of their own: see [`CallScope`].
@@ -133,7 +138,8 @@ impl Node {
     /// # Connections
     /// Opening an encrypted connection takes two round trips, so the first call to a member can
     /// miss a short deadline. The connection still opens, and later calls reuse it. Calls use at
-    /// most 736 sockets. Membership, the key-value store and the voters have separate capacity.
+    /// most 160 sockets, plus 576 for each 1,024 files of the limit, up to 3,040. Membership,
+    /// the key-value store and the voters have separate capacity.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -68,6 +68,7 @@ pub(crate) struct Slot {
 #[derive(Debug, Default)]
 struct State {
     size: usize,
+    slots_per_depth: usize,
     held: usize,
     /// The number of requests that hold the slots.
     holders: usize,
@@ -127,8 +128,10 @@ fn load(lane: usize, service: usize, peer: usize) -> usize {
 }
 
 impl Slots {
-    pub(crate) fn new(size: usize) -> Slots {
-        Slots(Arc::new(Mutex::new(State { size, ..State::default() })))
+    /// `scale` multiplies the slots for nested calls.
+    pub(crate) fn new(size: usize, scale: usize) -> Slots {
+        let slots_per_depth = SLOTS_PER_DEPTH * scale;
+        Slots(Arc::new(Mutex::new(State { size, slots_per_depth, ..State::default() })))
     }
 
     /// Takes `weight` slots, or a place in the queue if there is no room.
@@ -286,7 +289,7 @@ impl Drop for Slot {
 
 impl State {
     fn load_limit(&self, depth: u8) -> usize {
-        let size = self.size + SLOTS_PER_DEPTH * usize::from(depth.min(DEPTH_MAX));
+        let size = self.size + self.slots_per_depth * usize::from(depth.min(DEPTH_MAX));
         // A large request can take more slots than were free. Its nested calls must still run, so a
         // depth that holds no slot may admit one request.
         let is_unused = || {
@@ -401,7 +404,7 @@ mod tests {
 
     #[test]
     fn a_lane_a_service_and_a_peer_each_leave_room_for_others() {
-        let slots = Slots::new(192);
+        let slots = Slots::new(192, 1);
         assert_eq!(fill(&slots, |_| lane(0, 0, 0)).len(), 128);
         assert_eq!(fill(&slots, |peer| lane(0, peer, 0)).len(), 171);
         assert_eq!(fill(&slots, |service| lane(service, 0, 0)).len(), 171);
@@ -410,7 +413,7 @@ mod tests {
 
     #[test]
     fn each_depth_has_room_when_the_levels_above_it_are_full() {
-        let slots = Slots::new(192);
+        let slots = Slots::new(192, 1);
         let levels = (0..=DEPTH_MAX).map(|depth| fill(&slots, |it| lane(it, it, depth)));
         let levels: Vec<_> = levels.collect();
         assert_eq!(Vec::from_iter(levels[1..].iter().map(Vec::len)), [4; 8]);
@@ -418,7 +421,7 @@ mod tests {
 
     #[test]
     fn each_depth_has_room_when_large_requests_have_taken_more_than_was_free() {
-        let slots = Slots::new(192);
+        let slots = Slots::new(192, 1);
         let level =
             |depth| (0..1_000).filter_map(|it| slots.try_take(lane(it, it, depth), 15)).collect();
         let levels: Vec<Vec<Slot>> = (0..=DEPTH_MAX + 1).map(level).collect();
@@ -432,7 +435,7 @@ mod tests {
 
     #[test]
     fn no_request_waits_while_it_has_room_and_nothing_is_left_behind() {
-        let (slots, mut rng) = (Slots::new(12), Xoshiro256PlusPlus::seed_from_u64(0));
+        let (slots, mut rng) = (Slots::new(12, 1), Xoshiro256PlusPlus::seed_from_u64(0));
         let mut all: Vec<Slot> = Vec::new();
         for _ in 0..3_000 {
             if rng.random_range(0..60) < all.len() {

@@ -2,12 +2,13 @@
 //! another.
 //!
 //! Membership has streams of its own. The application's connections are sized to leave room for
-//! everything else under a limit of 1,024 open files.
+//! everything else under a limit of 1,024 open files, and grow with each further 1,024.
 
 use std::ops::Index;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use bytes::Bytes;
 use headcount_wire::Request;
 
 use crate::base::stats::CallStats;
@@ -19,9 +20,14 @@ const VOTER_SERVICE: &str = "arbiter";
 /// The service at which a member asks a peer to release sharded keys.
 pub(crate) const KEYS_SERVICE: &str = "(headcount keys)";
 
-/// An application call takes one slot per this many bytes of its body, so that the slots also bound
-/// memory.
+/// At the least capacity, an application call takes one slot per this many bytes of its body, so that
+/// the slots also bound memory.
 const SLOT_BYTES: usize = 256 << 10;
+
+/// The least capacity needs this limit of open files.
+const OPEN_FILES_PER_SCALE: u64 = 1_024;
+
+const SCALE_MAX: u64 = 5;
 
 /// A traffic class. Each class has its own slots and connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,32 +51,74 @@ impl Class {
             _ => Class::Application,
         }
     }
+}
+
+/// How many requests and connections the classes of a node may have. It holds the *scale*: the factor
+/// by which the application's slots exceed those of the least capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Capacity(u8);
+
+impl Capacity {
+    /// That of a transport without sockets, and of release 0.3.0.
+    pub(crate) const LEAST: Capacity = Capacity(1);
+
+    /// For a node with sockets.
+    pub(crate) fn of_process() -> Capacity {
+        Capacity::for_open_files(cfg_select! {
+            unix => {
+                rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX)
+            }
+            _ => { 0 }
+        })
+    }
+
+    fn for_open_files(limit: u64) -> Capacity {
+        Capacity((limit / OPEN_FILES_PER_SCALE).clamp(1, SCALE_MAX) as u8)
+    }
+
+    /// The reply to a ping.
+    pub(crate) fn encode(self) -> Bytes {
+        vec![self.0].into()
+    }
+
+    pub(crate) fn decode(reply: &[u8]) -> Capacity {
+        Capacity(reply.first().copied().unwrap_or_default().max(1))
+    }
+
+    pub(crate) fn scale(self, class: Class) -> usize {
+        if class == Class::Application { self.0.into() } else { 1 }
+    }
 
     /// The limit on requests in flight in each direction, excluding the extra slots for nested
     /// calls.
-    pub(crate) fn slots(self) -> usize {
-        match self {
-            Class::Application => 192,
+    pub(crate) fn slots(self, class: Class) -> usize {
+        match class {
+            Class::Application => 192 * self.scale(class),
             Class::Leases => 144,
             Class::Internal => 48,
             Class::Keys => 32,
         }
     }
 
-    /// The number of slots that a request takes.
-    pub(crate) fn weight(self, request: &Request) -> usize {
-        match (self, request) {
-            (Class::Application, Request::Call { body, .. }) => {
-                body.len().div_ceil(SLOT_BYTES).max(1)
+    /// The number of this node's slots that a request to or from `peer` takes. Only small requests
+    /// gain from a larger capacity, and only as far as both nodes have it. So the slots hold the
+    /// same bytes at each scale.
+    pub(crate) fn weight(self, class: Class, request: &Request, peer: Capacity) -> usize {
+        let (own, common) = (self.scale(class), self.min(peer).scale(class));
+        match (class, request) {
+            (Class::Application, Request::Call { body, .. })
+                if body.len() > SLOT_BYTES / common =>
+            {
+                body.len().div_ceil(SLOT_BYTES) * own
             }
-            _ => 1,
+            _ => own.div_ceil(common),
         }
     }
 
     /// The limit on incoming connections that stay open for another request.
-    pub(crate) fn idle_max(self) -> usize {
-        match self {
-            Class::Application => 128,
+    pub(crate) fn idle_max(self, class: Class) -> usize {
+        match class {
+            Class::Application => 128 * self.scale(class),
             Class::Leases => 64,
             Class::Internal => 32,
             Class::Keys => 0,
@@ -188,5 +236,33 @@ impl Overload {
             };
             ProblemKind::Overloaded.public(message, remedy)
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_small_calls_between_two_large_nodes_gain_from_more_open_files() {
+        for (open_files, peers_files, body_bytes, in_flight) in [
+            (0, u64::MAX, 100, 192),
+            (2_047, u64::MAX, 100, 192),
+            (2_048, u64::MAX, 100, 384),
+            (u64::MAX, u64::MAX, 100, 960),
+            (u64::MAX, 2_048, 100, 320),
+            (u64::MAX, 1_024, 100, 192),
+            (u64::MAX, u64::MAX, 64 << 10, 192),
+            (u64::MAX, u64::MAX, 1 << 20, 48),
+        ] {
+            let [own, peer] = [open_files, peers_files].map(Capacity::for_open_files);
+            let call = Request::Call { service: String::new(), body: vec![0; body_bytes].into() };
+            let weight = own.weight(Class::Application, &call, Capacity::decode(&peer.encode()));
+            assert_eq!(own.slots(Class::Application) / weight, in_flight, "{own:?} {peer:?}");
+            assert_eq!(
+                (own.slots(Class::Leases), own.weight(Class::Leases, &call, peer)),
+                (144, 1)
+            );
+        }
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod client;
 pub(crate) mod counts;
 pub(crate) mod dial;
 pub(crate) mod in_flight;
+mod peers;
 pub(crate) mod pool;
 pub(crate) mod progress;
 pub(crate) mod request;

@@ -17,9 +17,9 @@ use crate::transport::connection::{Connection, ConnectionError};
 /// Selects the length in a reply's 32-bit prefix. The other bits are flags.
 const LENGTH_MASK: u32 = !(CALL_FAILURE_BIT | STAYS_OPEN_BIT);
 
-/// A service that no member has. Servers close new connections that stay silent, so a connection
-/// without a request calls this service. The reply is an error, but promises to keep the connection
-/// open.
+/// A service whose reply is the member's capacity, or an error in release 0.3.0. Servers close new
+/// connections that stay silent, so a connection without a request calls this service. Either reply
+/// promises to keep the connection open.
 pub(crate) const PING_SERVICE: &str = "(headcount ping)";
 
 /// Timeouts of a stream.

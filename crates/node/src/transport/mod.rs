@@ -39,6 +39,11 @@ pub(crate) fn is_tcp_only(transport: &dyn Any) -> bool {
     transport.is::<Tcp>() || matches!(transport.downcast_ref(), Some(Sockets::Tcp(_)))
 }
 
+/// Whether each stream of this transport is an open file.
+pub(crate) fn has_sockets(transport: &dyn Any) -> bool {
+    transport.is::<Sockets>() || transport.is::<Udp>() || transport.is::<Tcp>()
+}
+
 /// Carries datagrams and streams between this node and its peers. Peers are identified by their
 /// socket addresses.
 ///

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use headcount::testing::{Memory, Network};
+use headcount::testing::Network;
 use headcount::transport::Transport;
 use headcount::{CallError, CallFailure, Name, Node, NodeError};
 use headcount_store::{MapName, Message, SharedEntry, Update};
@@ -16,11 +16,11 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 /// Counts the streams that a node opens.
-struct Counted(Memory, Arc<AtomicUsize>);
+pub(crate) struct Counted<T>(pub(crate) T, pub(crate) Arc<AtomicUsize>);
 
-impl Transport for Counted {
-    type Stream = <Memory as Transport>::Stream;
-    type Incoming = <Memory as Transport>::Incoming;
+impl<T: Transport> Transport for Counted<T> {
+    type Stream = T::Stream;
+    type Incoming = T::Incoming;
 
     fn local(&self) -> SocketAddr {
         self.0.local()

@@ -26,7 +26,7 @@ use crate::published::remote_view;
 use crate::published::voters::VotersView;
 use crate::rpc::CallState;
 use crate::rpc::admission::{Lane, Slots};
-use crate::rpc::capacity::{Class, PerClass};
+use crate::rpc::capacity::{Capacity, Class, PerClass};
 use crate::rpc::pool::ANSWERER_TIME;
 use crate::rpc::request::{self, PING_SERVICE, Reply, read};
 use crate::rpc::service::{Call, CallScope, Services};
@@ -68,6 +68,7 @@ pub(crate) struct Answers {
 /// The permits of the connections.
 #[derive(Debug)]
 pub(crate) struct Room {
+    pub(crate) capacity: Capacity,
     reading: Semaphore,
     reading_large: Semaphore,
     answering: PerClass<Slots>,
@@ -76,13 +77,16 @@ pub(crate) struct Room {
     operations: Operations,
 }
 
-impl Default for Room {
-    fn default() -> Room {
+impl Room {
+    pub(crate) fn new(capacity: Capacity) -> Room {
         Room {
+            capacity,
             reading: Semaphore::new(READING_MAX),
             reading_large: Semaphore::new(READING_LARGE_MAX),
-            answering: PerClass::new(|class| Slots::new(class.slots())),
-            idle: PerClass::new(|class| Semaphore::new(class.idle_max())),
+            answering: PerClass::new(|class| {
+                Slots::new(capacity.slots(class), capacity.scale(class))
+            }),
+            idle: PerClass::new(|class| Semaphore::new(capacity.idle_max(class))),
             closing: Semaphore::new(CLOSING_MAX),
             operations: Operations::default(),
         }
@@ -198,7 +202,8 @@ impl Answers {
         let is_banned = is_application_call && self.shared.is_banned(caller);
         let is_download = matches!(&request, Request::Store(message) if !message.confirm);
 
-        let take_slot = || self.room.answering[class].try_take(lane, class.weight(&request));
+        let weight = self.room.capacity.weight(class, &request, self.room.capacity);
+        let take_slot = || self.room.answering[class].try_take(lane, weight);
         let slot = (!is_for_another && !is_banned).then(take_slot).flatten();
         // Until the reply is written.
         let _running = (is_application_call && slot.is_some()).then(|| self.calls.running.begin());
@@ -290,6 +295,7 @@ impl Answers {
                 return Reply::Closed;
             }
             Request::Store(message) => encode_store_message(&self.store.answer(&message)).into(),
+            Request::Call { service, .. } if service == PING_SERVICE => self.room.capacity.encode(),
             Request::Call { service, body } => {
                 let scope = CallScope::of_handler(depth);
                 let call = Call { caller: Some(caller.clone()), body, scope };

@@ -31,7 +31,7 @@ use self::incoming::Answers;
 use self::outgoing::Outgoing;
 use self::unauthenticated::{Place, Unproven};
 use crate::base::task::boxed;
-use crate::rpc::capacity::PerClass;
+use crate::rpc::capacity::{Capacity, PerClass};
 use crate::rpc::dial::Dial;
 use crate::rpc::pool::Kept;
 use crate::rpc::request::{self, StreamLimits, timed_out};
@@ -86,10 +86,11 @@ pub(crate) struct Streams<S> {
     to_driver: mpsc::UnboundedSender<StreamInput<S>>,
     inputs: mpsc::UnboundedReceiver<StreamInput<S>>,
     limits: StreamLimits,
+    capacity: Capacity,
 }
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
-    pub(crate) fn new(limits: StreamLimits, kept: &Kept) -> Streams<S> {
+    pub(crate) fn new(limits: StreamLimits, capacity: Capacity, kept: &Kept) -> Streams<S> {
         let outgoing =
             || Outgoing { kept: kept.clone(), room: Arc::default(), limit: limits.total };
         let (to_driver, inputs) = mpsc::unbounded_channel();
@@ -103,6 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
             to_driver,
             inputs,
             limits,
+            capacity,
         }
     }
 
@@ -240,7 +242,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin + 'static> Streams<S> {
             move |outcome| _ = to_driver.send(StreamInput::Dialled(Dialled { to, began, outcome }));
         let (tasks, outgoing) = self.asked.get_mut(class);
         reap(tasks);
-        if tasks.len() >= class.slots() {
+        if tasks.len() >= self.capacity.slots(class) {
             outgoing.room.notify_one();
         }
         let connect = async { connect.await.map_err(|failure| failure.end) };
@@ -464,7 +466,7 @@ mod tests {
     async fn a_silent_peer_is_dropped_after_the_dial_timeout_or_when_many_others_come() {
         let limits = StreamLimits::for_period(Duration::from_secs(1));
         let (from, start) = (SocketAddr::from(([127, 0, 0, 1], 9)), Instant::now());
-        let mut streams = Streams::new(limits, &Kept::default());
+        let mut streams = Streams::new(limits, Capacity::LEAST, &Kept::default());
         let mut silent = Vec::new();
         for number in 0..=128 {
             let (own, peer) = duplex(1);
@@ -482,7 +484,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silent_peers_delay_further_connections_only_once() {
         let limits = StreamLimits::for_period(Duration::from_secs(1));
-        let mut streams = Streams::<DuplexStream>::new(limits, &Kept::default());
+        let mut streams = Streams::<DuplexStream>::new(limits, Capacity::LEAST, &Kept::default());
         let (from, start) = (SocketAddr::from(([127, 0, 0, 1], 9)), Instant::now());
         for _ in 0..UNPROVEN_MAX * 4 {
             if let Some(until) = streams.full_until() {

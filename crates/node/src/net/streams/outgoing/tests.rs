@@ -11,7 +11,7 @@ use crate::net::streams::Streams;
 use crate::net::streams::tests::{connection, plain_keys};
 use crate::rpc::admission::{Lane, Slots};
 use crate::rpc::attempt::Answer;
-use crate::rpc::capacity::Class;
+use crate::rpc::capacity::{Capacity, Class};
 use crate::rpc::request::StreamLimits;
 use crate::testing::Network;
 use crate::transport::Transport;
@@ -29,7 +29,7 @@ fn encoded(bytes: &[u8]) -> EncodedRequest {
 
 /// A request of one byte.
 fn request(is_call: bool) -> (Dial, Answer) {
-    let (slots, lane) = (Slots::new(48), Lane { service: "s".into(), peer: None, depth: 0 });
+    let (slots, lane) = (Slots::new(48, 1), Lane { service: "s".into(), peer: None, depth: 0 });
     let (attempt, _, answer) =
         Attempt::new(encoded(b"r"), Arc::new(slots.try_take(lane, 1).unwrap()));
     let (address, instance) = (([127, 0, 0, 1], 1).into(), Instance::from_u64(1).unwrap());
@@ -133,7 +133,8 @@ async fn a_call_on_a_20_second_old_connection_opens_one_replacement_which_closes
 async fn a_connection_beyond_the_slots_of_its_class_closes_the_one_that_was_idle_longest() {
     let network = Network::new(0);
     let [server, client] = [1, 2].map(|port| network.bind(([127, 0, 0, 1], port).into()));
-    let mut streams = Streams::new(StreamLimits::for_period(SECOND), &Kept::default());
+    let mut streams =
+        Streams::new(StreamLimits::for_period(SECOND), Capacity::LEAST, &Kept::default());
     let mut peers = Vec::new();
     for _ in 0..48 + 2 {
         let (dial, answer) = request(true);

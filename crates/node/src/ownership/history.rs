@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use headcount_swim::Member;
 
-use super::Assignment;
 use super::rounds::{Permit, Step};
 use super::term::Term;
+use super::{Assignment, KeyHash};
 use crate::published::drops::DropReason;
 
 /// What has become of a value.
@@ -40,8 +40,8 @@ impl History {
     }
 
     /// Applies the steps from the one with the number `next` on.
-    pub(super) fn follow(&self, key: &str, is_named: bool, next: usize, fate: Fate) -> Fate {
-        let owner = |assignment: &Assignment| assignment.owner(key).map(Member::id);
+    pub(super) fn follow(&self, key: KeyHash, is_named: bool, next: usize, fate: Fate) -> Fate {
+        let owner = |assignment: &Assignment| assignment.owner_of(key).map(Member::id);
         let own = Some(self.permit.own());
         let apply = |fate: Fate, step: &Step| match step {
             _ if !matches!(fate, Fate::Current | Fate::Moved) => fate,
@@ -58,7 +58,7 @@ impl History {
             {
                 Fate::Outdated(DropReason::OldRelease)
             }
-            Step::Assigned(assignment) => match assignment.owner(key) {
+            Step::Assigned(assignment) => match assignment.owner_of(key) {
                 None if !is_named => Fate::Outdated(DropReason::NoOwner),
                 Some(it) if Some(it.id()) != own && !(is_named && it.asks_for_keys()) => {
                     Fate::Moved

@@ -113,7 +113,11 @@ impl Assignment {
     /// The owner of `key`; `None` if there are no members. Takes time proportional to the number of
     /// members.
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
-        let score = scores(key.as_ref());
+        self.owner_of(KeyHash::of(key.as_ref()))
+    }
+
+    fn owner_of(&self, key: KeyHash) -> Option<&Member> {
+        let score = scores_of(key);
         self.members.iter().max_by_key(|(id, _)| score(*id)).map(|(_, member)| &**member)
     }
 
@@ -154,10 +158,29 @@ impl Assignment {
     }
 }
 
+/// All that the owner of a key depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct KeyHash(u64);
+
+impl KeyHash {
+    fn of(key: &[u8]) -> KeyHash {
+        KeyHash(xxh3_64_with_seed(key, KEY_SEED))
+    }
+}
+
+impl<T: AsRef<str> + ?Sized> From<&T> for KeyHash {
+    fn from(key: &T) -> KeyHash {
+        KeyHash::of(key.as_ref().as_bytes())
+    }
+}
+
 /// The score of each member for `key`. The id breaks ties. Scores are the same on all platforms and
 /// in all versions.
 pub(crate) fn scores(key: &[u8]) -> impl Fn(MemberId) -> (u64, MemberId) + use<> {
-    let key = xxh3_64_with_seed(key, KEY_SEED);
+    scores_of(KeyHash::of(key))
+}
+
+fn scores_of(KeyHash(key): KeyHash) -> impl Fn(MemberId) -> (u64, MemberId) {
     move |id| {
         // SplitMix64's finaliser: every bit of the score depends on all bits of both hashes.
         let mut mixed = key ^ id.as_u64();

@@ -3,7 +3,7 @@
 //! An entry stays listed until its value has been dropped or handed on. So a key has one value at a
 //! time, and whoever finds no entry knows that `on_move` has returned.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,12 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::yield_now;
 use tracing::Level;
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::base::task::message_of;
 use crate::ownership::history::{Fate, History};
 use crate::ownership::holder::Holder;
-use crate::ownership::lock;
 use crate::ownership::rounds::Rounds;
+use crate::ownership::{KeyHash, lock};
 use crate::published::drops::DropReason;
 
 /// With a million keys, a pass handles one shard in about a millisecond.
@@ -27,7 +26,14 @@ const SHARDS: usize = 1_024;
 const ENTRIES_PER_TURN: usize = 256;
 
 pub(super) type Callback<T> = Mutex<Option<Arc<dyn Fn(&str, T) + Send + Sync>>>;
-type Shard<T> = Mutex<BTreeMap<Arc<str>, Arc<Entry<T>>>>;
+
+/// With the hash in the tree, a search or a pass rarely follows a pointer.
+type Shard<T> = Mutex<BTreeMap<HashedKey, Arc<Entry<T>>>>;
+type HashedKey = (KeyHash, Arc<str>);
+
+fn hashed(key: &str) -> HashedKey {
+    (key.into(), key.into())
+}
 
 pub(super) struct Entries<T> {
     /// Lock a shard first, if both are locked.
@@ -41,9 +47,12 @@ pub(super) struct Entries<T> {
     /// Whether a value was dropped since this node last served.
     pub(super) has_dropped: AtomicBool,
     has_loaded: AtomicBool,
+    /// A hidden value waits for `on_move`, whoever owns its key by now.
+    pub(super) has_hidden_move: AtomicBool,
 }
 
 pub(super) struct Entry<T> {
+    pub(super) hash: KeyHash,
     pub(super) key: Arc<str>,
     pub(super) standing: Mutex<Standing>,
     /// `None` until the value is loaded, and after the entry is retired.
@@ -77,10 +86,15 @@ impl<T> Entry<T> {
         let standing =
             Standing { fate, next_step, visits, is_lost: false, is_overdue: false, is_sent: false };
         Arc::new(Entry {
+            hash: key.into(),
             key: key.into(),
             standing: Mutex::new(standing),
             value: Arc::new(value.into()),
         })
+    }
+
+    fn hashed_key(&self) -> HashedKey {
+        (self.hash, Arc::clone(&self.key))
     }
 
     pub(super) fn standing(&self) -> Standing {
@@ -117,7 +131,7 @@ impl<T> Visit<T> {
         let history = self.entries.holder.read();
         let lasts = self.entries.follow(&self.entry, &history).fate == Fate::Current
             && history.permit.uses_values()
-            && history.permit.is_assigned(&self.entry.key);
+            && history.permit.is_assigned(self.entry.hash);
         !self.has_lapsed.fetch_or(!lasts, Ordering::Relaxed) && lasts
     }
 
@@ -152,12 +166,23 @@ impl<T> Drop for Visit<T> {
 impl<T> Entries<T> {
     pub(super) fn new(holder: Holder, name: Option<String>) -> Entries<T> {
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
-        let (on_move, on_outdated, unlogged, has_dropped, has_loaded) = Default::default();
-        Entries { holder, name, shards, on_move, on_outdated, unlogged, has_dropped, has_loaded }
+        let (on_move, on_outdated, unlogged, has_dropped, has_loaded, has_hidden_move) =
+            Default::default();
+        Entries {
+            holder,
+            name,
+            shards,
+            on_move,
+            on_outdated,
+            unlogged,
+            has_dropped,
+            has_loaded,
+            has_hidden_move,
+        }
     }
 
-    fn shard(&self, key: &str) -> &Shard<T> {
-        &self.shards[(xxh3_64(key.as_bytes()) % SHARDS as u64) as usize]
+    fn shard(&self, KeyHash(hash): KeyHash) -> &Shard<T> {
+        &self.shards[(hash % SHARDS as u64) as usize]
     }
 
     pub(super) fn len(&self) -> usize {
@@ -168,7 +193,7 @@ impl<T> Entries<T> {
     pub(super) fn follow(&self, entry: &Entry<T>, history: &History) -> Standing {
         let standing = &mut *lock(&entry.standing);
         standing.fate =
-            history.follow(&entry.key, self.name.is_some(), standing.next_step, standing.fate);
+            history.follow(entry.hash, self.name.is_some(), standing.next_step, standing.fate);
         standing.next_step = standing.next_step.max(history.end());
         *standing
     }
@@ -182,13 +207,14 @@ impl<T> Entries<T> {
 
     /// Visits the entry of an owned key, which is made if necessary.
     pub(super) fn visit_owned(self: &Arc<Self>, key: &str) -> Result<Visit<T>, Refusal> {
-        let mut shard = lock(self.shard(key));
+        let hashed_key = hashed(key);
+        let mut shard = lock(self.shard(hashed_key.0));
         // Under the shard's lock, so that no pass misses an entry that lacks one of its steps, or its visit.
         let history = self.holder.read();
         if !history.permit.owns(key) {
             return Err(Refusal::NotOwner);
         }
-        let entry = match shard.get(key) {
+        let entry = match shard.get(&hashed_key) {
             Some(entry)
                 if history.permit.uses_values() && !self.follow(entry, &history).is_sent =>
             {
@@ -202,7 +228,7 @@ impl<T> Entries<T> {
             }
             None if history.permit.is_free(key) => {
                 let entry = Entry::new(key, None, &history);
-                shard.insert(Arc::clone(&entry.key), Arc::clone(&entry));
+                shard.insert(entry.hashed_key(), Arc::clone(&entry));
                 entry
             }
             _ => return Err(Refusal::NotReady),
@@ -213,7 +239,7 @@ impl<T> Entries<T> {
     /// Waits until nobody uses the entry of a key that this node may not use. Drops a hidden value, and
     /// leaves one whose key has moved to its fate.
     pub(super) async fn remove_unusable(&self, key: &str) {
-        let Some(entry) = lock(self.shard(key)).get(key).cloned() else { return };
+        let Some(entry) = lock(self.shard(key.into())).get(&hashed(key)).cloned() else { return };
         let mut value = entry.value.lock().await;
         let history = self.holder.read();
         if self.is_at_home(&entry, &history) {
@@ -233,28 +259,42 @@ impl<T> Entries<T> {
         let standing = self.follow(entry, history);
         standing.fate == Fate::Current
             && !standing.is_sent
-            && (self.name.is_none() || history.permit.is_assigned(&entry.key))
+            && (self.name.is_none() || history.permit.is_assigned(entry.hash))
     }
 
     /// Lists an entry that has come from a peer. Returns the entry that it replaces.
     pub(super) fn insert(&self, entry: Arc<Entry<T>>) -> Option<Arc<Entry<T>>> {
-        lock(self.shard(&entry.key)).insert(Arc::clone(&entry.key), entry)
+        lock(self.shard(entry.hash)).insert(entry.hashed_key(), entry)
+    }
+
+    /// Whether the steps leave the value of this key current, and this node's.
+    pub(super) fn stays(&self, history: &History, key: KeyHash) -> bool {
+        history.permit.is_assigned(key)
+            && history.follow(key, self.name.is_some(), 0, Fate::Current) == Fate::Current
     }
 
     /// Retires the entries that are due, and those that `keep` refuses. Skips the entries that are in
-    /// use. Shows `away` each remaining entry that is outdated, or whose key has moved.
+    /// use, and those that `skips` names. Shows `away` each remaining entry that is outdated, or whose key
+    /// has moved.
     pub(super) async fn pass(
         &self,
+        skips: impl Fn(&History, KeyHash) -> bool,
         mut keep: impl FnMut(&str, &mut T) -> bool,
         mut away: impl FnMut(&Arc<Entry<T>>),
     ) {
         let mut visited = 0;
         for shard in &self.shards {
-            let entries = Vec::from_iter(lock(shard).values().cloned());
-            if entries.is_empty() {
-                continue;
-            }
-            let history = self.holder.read();
+            let (history, entries) = {
+                let shard = lock(shard);
+                if shard.is_empty() {
+                    continue;
+                }
+                visited += shard.len();
+                let history = self.holder.read();
+                let entries = shard.iter().filter(|((hash, _), _)| !skips(&history, *hash));
+                let entries = Vec::from_iter(entries.map(|(_, entry)| Arc::clone(entry)));
+                (history, entries)
+            };
             for entry in &entries {
                 let is_at_home = self.is_at_home(entry, &history);
                 if is_at_home && let Ok(mut value) = entry.value.try_lock() {
@@ -265,7 +305,6 @@ impl<T> Entries<T> {
                     away(entry);
                 }
             }
-            visited += entries.len();
             if visited >= ENTRIES_PER_TURN {
                 visited = 0;
                 yield_now().await;
@@ -293,7 +332,7 @@ impl<T> Entries<T> {
             // The process may have stalled since the key moved.
             let history = self.holder.read();
             if self.follow(entry, &history).fate == Fate::Moved && !history.permit.uses_values() {
-                return;
+                return self.has_hidden_move.store(true, Ordering::Release);
             }
         }
         let fate = entry.standing().fate;
@@ -302,9 +341,11 @@ impl<T> Entries<T> {
         }
         // Only now, because a peer's release must wait for `on_move`.
         lock(&entry.standing).fate = Fate::Retired;
-        let mut shard = lock(self.shard(&entry.key));
-        if shard.get(&entry.key).is_some_and(|listed| Arc::ptr_eq(listed, entry)) {
-            shard.remove(&entry.key);
+        if let btree_map::Entry::Occupied(listed) =
+            lock(self.shard(entry.hash)).entry(entry.hashed_key())
+            && Arc::ptr_eq(listed.get(), entry)
+        {
+            listed.remove();
         }
     }
 

@@ -201,7 +201,7 @@ impl<T> OwnedMap<T> {
     /// Drops the values for which `keep` returns false, such as idle ones. Skips the values that are in
     /// use, and lets other tasks run meanwhile. Cancel safe.
     pub async fn retain(&self, keep: impl FnMut(&str, &mut T) -> bool) {
-        self.entries.pass(keep, |_| {}).await;
+        self.entries.pass(|_, _| false, keep, |_| {}).await;
         self.entries.log_drops();
     }
 

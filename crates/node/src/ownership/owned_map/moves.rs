@@ -113,7 +113,7 @@ impl<T: Send + 'static> Moves<T> {
         let (permit, mut by_owner) = (&history.permit, BTreeMap::<_, Vec<_>>::new());
         let (grace_end, mut in_use) = (self.entries.holder.shared.now() + GRACE, Vec::new());
         let list = |entry: &Arc<Entry<T>>| {
-            let owner = permit.assignee(&entry.key);
+            let owner = permit.assignee(entry.hash);
             if owner != Some(permit.own()) {
                 let standing = &mut *lock(&entry.standing);
                 standing.is_lost = true;
@@ -123,7 +123,9 @@ impl<T: Send + 'static> Moves<T> {
                 by_owner.entry(owner).or_default().push(Arc::clone(entry));
             }
         };
-        self.entries.pass(|_, _| true, list).await;
+        let needs_all = self.entries.has_hidden_move.swap(false, Ordering::AcqRel);
+        let skips = |history: &History, key| !needs_all && self.entries.stays(history, key);
+        self.entries.pass(skips, |_, _| true, list).await;
         if permit.serves() {
             self.entries.has_dropped.store(false, Ordering::Release);
         }
@@ -288,7 +290,7 @@ impl<T: Send + 'static> Holdings for Moves<T> {
             let is_ready = standing.fate == Fate::Current
                 && standing.visits == 0
                 && !standing.is_sent
-                && history.permit.assignee(&entry.key) == Some(asker);
+                && history.permit.assignee(entry.hash) == Some(asker);
             match is_ready.then(|| Moves::encode(&entry, codec)).flatten() {
                 Some(Ok(bytes)) => {
                     free_bytes = free_bytes

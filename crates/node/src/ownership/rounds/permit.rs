@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headcount_state::MemberId;
 use headcount_swim::Member;
 
-use crate::ownership::{Assignment, scores};
+use crate::ownership::{Assignment, KeyHash, scores_of};
 use crate::published::drops::DropReason;
 
 #[derive(Clone, Debug)]
@@ -69,11 +69,11 @@ impl Permit {
     }
 
     /// The owner in the member list, whatever this node doubts.
-    pub(in crate::ownership) fn assignee(&self, key: &str) -> Option<MemberId> {
-        self.assignment.owner(key).map(Member::id)
+    pub(in crate::ownership) fn assignee(&self, key: impl Into<KeyHash>) -> Option<MemberId> {
+        self.assignment.owner_of(key.into()).map(Member::id)
     }
 
-    pub(in crate::ownership) fn is_assigned(&self, key: &str) -> bool {
+    pub(in crate::ownership) fn is_assigned(&self, key: impl Into<KeyHash>) -> bool {
         self.assignee(key) == Some(self.own)
     }
 
@@ -97,7 +97,7 @@ impl Permit {
     }
 
     pub(in crate::ownership) fn is_outranked(&self, by: MemberId, key: &str) -> bool {
-        let score = scores(key.as_bytes());
+        let score = scores_of(key.into());
         score(by) > score(self.own)
     }
 

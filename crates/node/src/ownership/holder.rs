@@ -92,6 +92,11 @@ impl Holder {
         Arc::clone(&state.history)
     }
 
+    /// What the last reading has found. It may be a moment old, so it allows no use of a value.
+    pub(super) fn last_read(&self) -> Arc<History> {
+        Arc::clone(&lock(&self.state).history)
+    }
+
     /// Asks the present rounds. `None` once the holder has ended.
     pub(super) fn look<R>(&self, look: impl FnOnce(&mut Rounds) -> R) -> Option<R> {
         let state = &mut *lock(&self.state);

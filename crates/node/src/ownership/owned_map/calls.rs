@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headcount_swim::Member;
 use headcount_wire::keys::{Message, OwnerCall};
 use headcount_wire::{CallFailure, MAX_REQUEST_BYTES};
 use tracing::Level;
 
 use super::{LoadError, OwnedMap, OwnedValue};
 use crate::base::error::{CallError, NodeError};
+use crate::ownership::history::History;
 use crate::rpc::service::{Call, Service};
 
 /// The pause before a call is repeated, unless its key gets another owner first. It doubles. No change
@@ -23,7 +23,7 @@ const UNNAMED: &str = "only a named map has calls; create it with `into_named_ma
 
 impl<T: Send + 'static> OwnedMap<T> {
     fn service(&self) -> Option<String> {
-        self.entries.name.as_ref().map(|name| format!("(map) {name}"))
+        self.entries.name.as_ref().map(|name| ["(map) ", name].concat())
     }
 
     /// Answers the [calls](OwnedMap::call) for the keys that this node owns. `answer` gets the key's value
@@ -92,14 +92,18 @@ impl<T: Send + 'static> OwnedMap<T> {
         }
 
         let (end, mut pause) = (holder.shared.now() + deadline, PAUSE_MIN);
-        let owner = || self.owner(key).map(|it: Member| (it.name().clone(), it.life()));
+        let owner_in = |history: Arc<History>| {
+            history.permit.owner(key).map(|owner| (owner.name().clone(), owner.life()))
+        };
+        let owner = || owner_in(holder.read());
+        // The receiver checks that it holds the key, so the first attempt needs no new reading.
+        let (mut asked, mut time_left) = (owner_in(holder.last_read()).or_else(owner), deadline);
         loop {
             let node = self
                 .node
                 .upgrade()
                 .filter(|_| holder.shared.is_running())
                 .ok_or(NodeError::Stopped)?;
-            let (asked, time_left) = (owner(), end.since(holder.shared.now()));
             let error = match &asked {
                 None => refuse("the key has no owner, or this node is in doubt; see the log"),
                 Some((name, _)) => {
@@ -132,6 +136,8 @@ impl<T: Send + 'static> OwnedMap<T> {
                 return Err(error);
             }
             pause = PAUSE_MAX.min(pause * 2);
+            asked = owner();
+            time_left = end.since(holder.shared.now());
         }
     }
 }

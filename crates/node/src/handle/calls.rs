@@ -117,9 +117,9 @@ impl Node {
     /// | bytes of large requests that a node is still reading | 64 MiB |
     ///
     /// The limits on calls in flight are those of a process that may open 1,024 files. Each further
-    /// 1,024 add as many again, up to five times the numbers. That applies to small requests, of up
-    /// to 256 KiB divided by that factor, and only as far as both members have the files. A node
-    /// with a custom transport keeps the numbers of the table.
+    /// 1,024 add as many again, up to five times the numbers. That applies to requests of up to
+    /// 8 KiB, and at most as far as both members have the files. A caller asks for the peer's limit
+    /// when its first call has to wait. A node with a custom transport keeps the numbers of the table.
     ///
     /// A larger request counts as one call for each 256 KiB, which gives the limit in bytes.
     /// Answers take no slots. The limits for one service and one peer shrink as the node fills up,

@@ -24,6 +24,10 @@ pub(crate) const KEYS_SERVICE: &str = "(headcount keys)";
 /// the slots also bound memory.
 const SLOT_BYTES: usize = 256 << 10;
 
+/// Only a call with at most this body gains from a larger capacity. It arrives in one piece, so it takes
+/// none of the receiver's permits for reading large requests.
+const SMALL_BYTES: usize = 8 << 10;
+
 /// The least capacity needs this limit of open files.
 const OPEN_FILES_PER_SCALE: u64 = 1_024;
 
@@ -101,14 +105,12 @@ impl Capacity {
     }
 
     /// The number of this node's slots that a request to or from `peer` takes. Only small requests
-    /// gain from a larger capacity, and only as far as both nodes have it. So the slots hold the
-    /// same bytes at each scale.
+    /// gain from a larger capacity, and only as far as both nodes have it. So the slots hold no
+    /// more bytes at a larger scale.
     pub(crate) fn weight(self, class: Class, request: &Request, peer: Capacity) -> usize {
         let (own, common) = (self.scale(class), self.min(peer).scale(class));
         match (class, request) {
-            (Class::Application, Request::Call { body, .. })
-                if body.len() > SLOT_BYTES / common =>
-            {
+            (Class::Application, Request::Call { body, .. }) if body.len() > SMALL_BYTES => {
                 body.len().div_ceil(SLOT_BYTES) * own
             }
             _ => own.div_ceil(common),
@@ -252,7 +254,7 @@ mod tests {
             (u64::MAX, u64::MAX, 100, 960),
             (u64::MAX, 2_048, 100, 320),
             (u64::MAX, 1_024, 100, 192),
-            (u64::MAX, u64::MAX, 64 << 10, 192),
+            (u64::MAX, u64::MAX, 9 << 10, 192),
             (u64::MAX, u64::MAX, 1 << 20, 48),
         ] {
             let [own, peer] = [open_files, peers_files].map(Capacity::for_open_files);
@@ -263,6 +265,22 @@ mod tests {
                 (own.slots(Class::Leases), own.weight(Class::Leases, &call, peer)),
                 (144, 1)
             );
+        }
+    }
+
+    #[test]
+    fn a_caller_never_sends_more_than_its_peer_has_room_for() {
+        let class = Class::Application;
+        let pairs =
+            (1..=5).flat_map(|caller| (1..=5).map(move |callee| [caller, callee].map(Capacity)));
+        for [caller, callee] in pairs {
+            for kib in [0, 8, 9, 60, 100, 256, 300] {
+                let call =
+                    Request::Call { service: String::new(), body: vec![0; kib << 10].into() };
+                let in_flight = |own: Capacity| own.slots(class) / own.weight(class, &call, callee);
+                let allowed = in_flight(Capacity::LEAST)..=in_flight(callee);
+                assert!(allowed.contains(&in_flight(caller)), "{caller:?} {callee:?} {kib}");
+            }
         }
     }
 }

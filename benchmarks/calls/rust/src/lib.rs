@@ -1,4 +1,5 @@
-//! The arguments and the load that both programs share. `../run` describes their interface.
+//! The arguments and the load that the programs share. `../run` describes the interface of the echo
+//! programs.
 
 use std::io::stdin;
 use std::net::SocketAddr;
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
+use headcount::{Node, Serving};
 use tokio::task::{JoinSet, spawn_blocking};
 
 /// The command line of a server or a client.
@@ -31,12 +33,7 @@ impl Arguments {
         let (server, secrets, load) = match &arguments[..] {
             [server, secrets] => (server, secrets, None),
             [server, secrets, bytes, in_flight, seconds] => {
-                let load = Load {
-                    body: vec![b'x'; bytes.parse()?].into(),
-                    in_flight: in_flight.parse()?,
-                    duration: Duration::try_from_secs_f64(seconds.parse()?)?,
-                };
-                (server, secrets, Some(load))
+                (server, secrets, Some(Load::parse(bytes, in_flight, seconds)?))
             }
             _ => bail!("give SERVER SECRETS [BYTES IN_FLIGHT SECONDS]"),
         };
@@ -46,8 +43,25 @@ impl Arguments {
 }
 
 impl Load {
-    /// Warms up, measures, and then waits for the end of standard input.
+    pub fn parse(bytes: &str, in_flight: &str, seconds: &str) -> Result<Load> {
+        Ok(Load {
+            body: vec![b'x'; bytes.parse()?].into(),
+            in_flight: in_flight.parse()?,
+            duration: Duration::try_from_secs_f64(seconds.parse()?)?,
+        })
+    }
+
+    /// Measures, and then waits for the end of standard input.
     pub async fn run<A>(&self, call: impl Fn(Bytes) -> A + Clone + Send + 'static) -> Result<()>
+    where
+        A: Future<Output = Result<Bytes>> + Send,
+    {
+        self.measure(call).await?;
+        until_end_of_input().await
+    }
+
+    /// Warms up, prints `start`, measures, and prints the result.
+    pub async fn measure<A>(&self, call: impl Fn(Bytes) -> A + Clone + Send + 'static) -> Result<()>
     where
         A: Future<Output = Result<Bytes>> + Send,
     {
@@ -59,7 +73,7 @@ impl Load {
         let calls = times.len();
         let p99_s = times.select_nth_unstable(calls * 99 / 100).1.as_secs_f64();
         println!("{calls} {seconds} {p99_s}");
-        until_end_of_input().await
+        Ok(())
     }
 
     /// Returns the time that each call took.
@@ -94,6 +108,25 @@ impl Load {
 pub async fn serve() -> Result<()> {
     println!("ready");
     until_end_of_input().await
+}
+
+/// The next line of standard input. `None` at its end.
+pub async fn next_command() -> Result<Option<String>> {
+    Ok(spawn_blocking(|| stdin().lines().next()).await?.transpose()?)
+}
+
+/// Takes `NAME ADDRESS SEED SECRETS` from the command line. The node is not serving yet.
+pub async fn start_member() -> Result<Node> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [name, address, seed, secrets] = &arguments[..] else {
+        bail!("give NAME ADDRESS SEED SECRETS");
+    };
+    let builder = match secrets.as_str() {
+        "-" => Node::builder("sharding").plain(),
+        folder => Node::builder("sharding").key_file(format!("{folder}/keys")),
+    };
+    let builder = builder.name(name).bind(address).seeds([seed]).serving(Serving::Starting);
+    Ok(builder.start().await?)
 }
 
 async fn until_end_of_input() -> Result<()> {

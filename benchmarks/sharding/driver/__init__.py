@@ -1,0 +1,1 @@
+"""The benchmark of sharded state. `main` has its method."""

@@ -31,7 +31,7 @@
 //! | a member's view | [`ViewMessage::encode`] | [`ViewMessage::decode`] |
 //!
 //! All checks happen here: everything that a decoder returns is valid. Everything else is a
-//! [`DecodeError`], never a panic. `docs/protocol.md` is an overview, and `proto/headcount/v1`
+//! [`DecodeError`], never a panic. `proto/README.md` is an overview, and `proto/headcount/v1`
 //! specifies the format.
 //!
 //! [`Update`]: headcount_state::Update

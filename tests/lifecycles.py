@@ -15,7 +15,7 @@ leave-lost    at the end, a node shows a process as failed, although a connected
 false-leave   a node reports the leave of a process that has not left
 false-udp     a node reports that only TCP reaches a member
 stale-join    a node reports the arrival of a process that ended more than two detection times ago, except just
-              after a freeze or a cut that has hidden that end from a node (see "Limits" in docs/detection.md)
+              after a freeze or a cut that has hidden that end from a node (see simulations/src/checkers/harm/mod.rs)
 X-after-Y     event X is about a member in state Y, which the documentation of `Event` rules out
 X-never-ends  a condition is over, but the event that `Events` documents as its end has not come
 """

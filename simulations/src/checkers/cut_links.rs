@@ -1,4 +1,5 @@
-//! Whether `docs/detection.md` protects a member from a verdict although some of its links are cut.
+//! Whether a member is protected from a verdict although some of its links are cut. The rules and
+//! their limits are in `crates/swim/src/detector/observers/link_test.rs`.
 //!
 //! | verdict | the member is protected if |
 //! |---|---|

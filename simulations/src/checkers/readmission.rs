@@ -12,6 +12,19 @@
 //!
 //! The metric `serving_changes` counts how often the serving state of such a member, or its place
 //! in key assignments, has changed at the node that saw the most changes.
+//!
+//! # The guarantee
+//! With default settings and up to 100 members:
+//!
+//! 1. Within 2 D after its links work again, every node shows a single returning member as alive,
+//!    however often it has failed, unless the member is banned, displaced or lossy.
+//! 2. With at most three outages in ten minutes, the member serves at most D after it is shown as
+//!    alive.
+//! 3. Suppose that one member fails at least once a minute, and that half of its pool (the live
+//!    members with the same tags and zone) serves without it. Other nodes then see at most eight
+//!    changes of its serving state and of the key assignment in ten minutes. The member serves
+//!    again at most five minutes after its last outage.
+//! 4. A partition of several members does not count as an outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

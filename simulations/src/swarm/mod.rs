@@ -46,7 +46,7 @@ const CONVERGED_S: usize = 90;
 const SETTLING_S: usize = CONVERGED_S + 10;
 
 /// A node whose subjects are all silent pings this many members in a period. See `WIDE_SEARCH` in
-/// the engine, and the limits in `docs/detection.md`.
+/// the engine, and the limits in its `detector/observers/watch.rs`.
 const WIDE_SEARCH: usize = 64;
 
 /// Larger clusters get no short detection times and no table rounds, and at most this many nodes

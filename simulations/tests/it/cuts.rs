@@ -109,8 +109,8 @@ impl Case {
         faults
     }
 
-    /// Allows only what `docs/detection.md` lists as limits. The simulator's checks still judge
-    /// each verdict.
+    /// Allows only the limits that the engine's `link_test.rs`, `neighbor.rs` and `sweep.rs` state.
+    /// The simulator's checks still judge each verdict.
     #[cfg(feature = "release-tests")]
     fn assert_guarantees(&self) {
         let neighbors =

@@ -22,6 +22,10 @@
 //!
 //! A host that dies during congestion is detected by its own site as usual. A killed process or an
 //! expired session may take as long as a dead host to be known everywhere.
+//!
+//! All nodes still show a dead host as failed or unreachable within 12 detection times. If other
+//! programs keep the link full, a new member can stay unknown at the other site for a minute or
+//! more.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

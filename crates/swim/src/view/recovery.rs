@@ -7,6 +7,8 @@
 //! ```
 //! Each node decides this for itself. Recovery is not a status: a recovering member is alive.
 //!
+//! In a cluster of fewer than ten members, one member may recover at a time.
+//!
 //! # Rules
 //! - At most a tenth of the members recover at a time.
 //!   - Why: The rest must serve after a heal.

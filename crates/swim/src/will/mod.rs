@@ -12,9 +12,15 @@
 //! timeout. Unless the host rejects both UDP and TCP, the member has the full detection time to
 //! answer. The feature uses about six file descriptors per node.
 //!
-//! # Limits
-//! `docs/detection.md` lists what the feature does not cover. These are the details:
+//! The watchers gossip the secret as proof, so other nodes need not verify the failure. Programs
+//! receive the event `Failed` at once. The log, the web UI, the history and the health level wait
+//! for one second. If the process restarts within that time, they show only the restart.
 //!
+//! # Limits
+//! `docs/detection.md` names the main cases that the feature does not cover. These are the details:
+//!
+//! - Normal detection applies to a session, to a member that joined less than three periods ago,
+//!   and if the crash also takes down the watchers.
 //! - A watcher does nothing if the port has never answered, or if the watcher has stalled or
 //!   suspects a partition (`detector/condition.rs`). So among up to four members, a second crash
 //!   within three detection times takes longer to detect.
@@ -25,6 +31,8 @@
 //!   core dump.
 //! - The UDP probe briefly shares the node's port (`crates/node/src/transport/port_probe.rs`). If
 //!   that fails, the node logs a warning, and normal detection applies.
+//! - Under gVisor, another program in the sandbox can take the node's datagrams unless the feature
+//!   is off.
 //! - A process that is wrongly declared dead this way reports the problem `will_used`, and runs
 //!   without fast crash detection until it restarts.
 

@@ -28,6 +28,26 @@
 //! - An overloaded `bandwidth` link counts like a partition, for all nodes. It is overloaded for 40
 //!   periods after it has dropped a packet, or delayed a packet by more than D/100.
 //! - `swim` and `lifeguard` give no guarantees, so every fault that is not negligible is harmful.
+//!
+//! # What happens beyond the guarantees
+//! Packet loss delays detection. Loss, and round trips of more than D/100, also shorten the stall
+//! that a member survives.
+//!
+//! | condition | effect |
+//! |---|---|
+//! | all links lose 40 % or more | a slower detector is safer |
+//! | a member loses 40 % of its pings or their acks | it may be declared failed; below 60 % it may also stay |
+//! | a node loses more than half of its packets, or all that it sends | it may show a running member as failed for 2 D |
+//! | a member's round trip jumps to more than D/5 | it may be declared failed until the timeouts have adapted |
+//! | a member is behind 80 % loss, and TCP is blocked | it may be expelled, if the only node with a working link to it has been declared failed |
+//! | a member or its link is overloaded, or it keeps stalling, and the network has faults too | one node may briefly show it as failed or unreachable |
+//! | a link blocks both UDP and TCP, in a cluster of two or three | a node may show a running member as failed, because no witness is left |
+//! | packets briefly cross a partition just as one side declares a member failed | the member's own side may briefly show it as failed |
+//!
+//! Just after a long stall or isolation, a node's table and the messages in its socket are out of
+//! date. It may briefly show an ended process as alive, or a running member as failed. A node that
+//! keeps stalling shows a failure one stall late, because a stall postpones the verification once.
+//! A stall of its own also adds one period to the time in which a node reports that it is isolated.
 
 mod severity;
 

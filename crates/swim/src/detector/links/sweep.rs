@@ -7,6 +7,9 @@
 //!
 //! A burst of joins counts like a healed partition, so frequent bursts keep postponing the sweep.
 //!
+//! A cut goes unnoticed if none of the regular pings cross it. Work still crosses a link between
+//! zones that is lossy but not dead.
+//!
 //! # Rules
 //! - A node with a bad link, or that others report, pings all members.
 //!   - Why: It may have lost a whole zone.

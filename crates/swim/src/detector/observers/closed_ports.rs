@@ -12,6 +12,14 @@
 //! That objection lets a member survive a short firewall reload on its host. Without a will, two
 //! members that see the refusal and can still communicate declare the member failed.
 //!
+//! A running process is still declared failed, until it refutes that, if:
+//!
+//! - its firewall rejects all packets for longer than the detection time;
+//! - its host rejects TCP and it does not answer UDP, as in a firewall reload, while fast crash
+//!   detection is inactive;
+//! - a proxy closes its connections and refuses new ones, just after the firewall has begun to
+//!   reject UDP.
+//!
 //! # Rules
 //! - A watcher objects to a verdict from refusals alone.
 //!   - Why: It would have seen the crash.

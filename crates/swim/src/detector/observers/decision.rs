@@ -15,6 +15,7 @@
 //! - A lone node needs refusals that go on for D.
 //!   - Why: All firewalls may reload at once.
 //!   - Test: `blast-radius-mass-kill`.
+//!   - Note: Without fast crash detection, its verdict comes after about D plus three periods.
 
 use std::time::Duration;
 

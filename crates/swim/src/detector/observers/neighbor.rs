@@ -7,6 +7,9 @@
 //! Without any common neighbor, only a refutation saves the member, so its observers forward the
 //! suspicion to it.
 //!
+//! Two members with neither a link nor a common neighbor keep suspecting each other, and may fail
+//! briefly.
+//!
 //! # Rules
 //! - The member that last vouched across a cut is asked too. Without one, random members are.
 //!   - Why: No observer may reach both sides.

@@ -32,6 +32,10 @@
 //!   - Why: Streams to dead hosts must not use them all.
 //!   - Test: `ack-that-ends-a-silence`.
 //!   - Note: `Context::stream_limit` keeps the reserve.
+//!
+//! # Limits
+//! A search of 64 members a period is 32 times a node's idle rate of datagrams. Frequent short
+//! stalls cause more messages than with SWIM.
 
 use std::time::Duration;
 

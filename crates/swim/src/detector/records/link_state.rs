@@ -32,6 +32,9 @@
 //! [`LinkFault::HeavyLoss`] while the other links work: if more than one ping between the five acks
 //! was lost, a second measurement must get five acks too.
 //!
+//! So a member can stay unreachable for over 2 D after its link has recovered: a bad link is tried
+//! at most once per D, and then needs five acks.
+//!
 //! # Outside this type
 //! The state is dropped if the member restarts or is no longer live, and if the cluster changes to
 //! another detector. A node that has been isolated for D shows all members as unreachable,

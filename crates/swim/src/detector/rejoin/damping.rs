@@ -17,6 +17,9 @@
 //! two, because each loses the other. Damping that has ended early stays off until the next outage,
 //! and `doctor` reports `flapping`.
 //!
+//! A damped member keeps its vote and its leases. `headcount members` marks it, and `doctor` shows
+//! the time that is left.
+//!
 //! # Rules
 //! - From its fourth outage in ten minutes, a member publishes `starting`, unless under half of its
 //!   pool would then serve.

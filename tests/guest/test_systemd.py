@@ -9,8 +9,8 @@ from machines import PROGRAM, ROOT, WORK, Peer, eventually, execute, shell
 from manual import blocks
 
 _, INSTALL_PACKAGE, _, CREATE_TICKET, START = blocks("docs/run.md", "On several hosts")
-(INSTALL_TARBALL,) = blocks("docs/run.md", "Without the package")
-PURGE, REMOVE_TARBALL, DELETE_DATA = blocks("docs/run.md", "Removing an agent")
+(INSTALL_TARBALL,) = blocks("deploy/README.md", "Without the package")
+PURGE, REMOVE_TARBALL, DELETE_DATA = blocks("deploy/README.md", "Removing an agent")
 
 CONFIG = "/etc/headcount/agent.toml"
 PREVIOUS_RELEASE = (ROOT / "tests/released/previous").read_text()[:7]
@@ -205,7 +205,7 @@ def test_a_key_is_rotated_without_a_restart(guest, installed):
 
 
 def test_an_upgrade_restarts_nothing_by_itself(guest, installed):
-    install_and_restart, wait = blocks("docs/upgrading.md", "Rolling upgrade")
+    install_and_restart, wait = blocks("docs/routines.md", "Rolling upgrade")
     install, restart = install_and_restart.splitlines()
     shell("""
         dpkg-deb --raw-extract headcount_*.deb next

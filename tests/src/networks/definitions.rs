@@ -1,4 +1,4 @@
-//! What each network consists of. `docs/networking.md` has the same settings as recipes.
+//! What each network consists of. `deploy/README.md` has the same settings as recipes.
 //!
 //! In every text, `$N` is the number of the host, from 1. Its interface `eth0` is on a switch with
 //! the others.

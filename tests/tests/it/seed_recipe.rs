@@ -4,7 +4,7 @@ use std::process::{Child, Command};
 
 use headcount_tests::{Agent, eventually, in_namespace, program, request, skip};
 
-const GUIDE: &str = include_str!("../../../docs/seeds.md");
+const GUIDE: &str = include_str!("../../../deploy/README.md");
 
 struct NameServer(Child);
 

@@ -56,7 +56,7 @@ fn a_cluster_that_was_set_up_by_the_manual_rotates_its_key_by_the_manual() {
 #[test]
 fn a_fleet_without_fixed_hosts_starts_with_the_ticket_of_the_manual() {
     let folder = tempfile::tempdir().expect("a folder");
-    run_script(&commands("seeds.md", &["headcount"]), folder.path());
+    run_script(&commands("../deploy/README.md", &["headcount keygen"]), folder.path());
     let [ticket, config, seeds] =
         ["ticket", "agent.toml", "seeds"].map(|name| format!("{}/{name}", folder.path().display()));
     fs::write(&config, format!("bootstrap_expect = 1\nseed_command = 'cat {seeds}'"))

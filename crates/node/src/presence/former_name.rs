@@ -2,6 +2,11 @@
 //!
 //! If that member has crashed, this node is its successor, as after the replacement of a container. But
 //! the file may also come from a machine image, whose original must count as missing when it fails.
+//!
+//! So the node forgets the former name only if that member is missing within three detection times
+//! of the node's first contact, has not restarted since it wrote the file, and is no named voter.
+//! Replaced containers are then not missing after all members crash, although the health level is
+//! low for about 25 s. A clone also forgets an original that is already down.
 
 use headcount_state::{Name, Time};
 use headcount_swim::{Electorate, Engine};

@@ -1,4 +1,47 @@
 //! Chooses the address that a node advertises to other members.
+//!
+//! # Without a setting
+//!
+//! The node advertises the local address from which the host reaches the first seed. If no seed
+//! resolves or has a route at the start, the node takes the local address of the default route. It
+//! chooses again when a name, a seed file or a seed command gives the first seed, before it joins
+//! through that seed. A session that is already open keeps its address. The node does not move to a
+//! /32 or /128 of its own host, because a load balancer may share such an address. So a VPN with
+//! such addresses needs the setting `advertise`.
+//!
+//! If there is no default route either, the node advertises loopback until it finds a route, for
+//! example through `headcount join`. Sessions should be opened only after that.
+//!
+//! If the chosen address leaves the host, as when a VPN closes, the node and its sessions move to
+//! the address that reaches the members. If all members and seeds are on loopback, the node takes
+//! the address of the default route, and moves again once the route to a member on another host
+//! leads elsewhere. A node that has only its sessions, and no seed, follows the default route only
+//! back to the address that it has lost. A node also chooses again if no member reaches it at its
+//! address, and the host's routes use another one. The module `address_watch` makes these moves.
+//!
+//! # A subnet or an interface
+//!
+//! If no address matches, the node runs, but neither joins nor becomes ready until an address does.
+//! Meanwhile it has the problem `local_address`. The module `interfaces` chooses among several
+//! matches.
+//!
+//! # Host names
+//!
+//! `bind` and `advertise` accept a host name. A slow lookup delays the start, by up to 60 s for
+//! each setting. If the name has several addresses, the node chooses as follows:
+//!
+//! - Loopback and another address of this host, in `advertise`: the node takes the other address.
+//! - The same in `bind`: a node that accepts only encrypted traffic listens on the other address. A
+//!   node that accepts unencrypted traffic listens on the first address that the resolver returns,
+//!   which may be loopback. So does a node whose key file is a pipe, because it must choose the
+//!   address before it reads the pipe.
+//! - An IPv4 and an IPv6 address, in `advertise`: the node takes the IPv4 address as long as the
+//!   host has no IPv6 address, apart from loopback and link-local ones. If the host later gets the
+//!   name's IPv6 address, the node switches to that address. Existing sessions do not switch.
+//!
+//! A name in /etc/hosts hides that name's addresses in DNS, and Debian maps a host's own name to
+//! 127.0.1.1 there. A node that listens on all addresses therefore ignores a name in `advertise`
+//! that resolves only to loopback, unless it is `localhost`, and chooses its address itself.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;

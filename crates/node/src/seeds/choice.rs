@@ -5,6 +5,9 @@
 //! seed answers, it widens in waves. Once a seed has admitted the node, the search skips the
 //! addresses of members, which normally ends it. It still tries the other addresses, because nodes
 //! that start together may have formed separate clusters there.
+//!
+//! The search prefers the configured seeds to the peers in the state file. A slow lookup of a seed
+//! delays only the join through that name, and is reported as a problem.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -62,12 +62,12 @@ pub(crate) enum Wrong {
     /// "The node restarts twice without meeting a peer."
     UnsavedRefusal,
 
-    // The limits of `docs/seeds.md`.
-    /// "A peer that has left gracefully is not saved."
+    // The limits of `docs/run.md`.
+    /// "A peer that has left gracefully is not saved", with one exception.
     FoundsBesidePeerThatLeft,
-    /// "They need a common seed."
+    /// "The members need a common seed."
     NoCommonSeed,
-    /// A node without another running seed "starts a new cluster, and runs every job".
+    /// A node without another running seed "starts a new cluster", and "runs every job".
     FounderRunsEveryJob,
 
     // The limits of `docs/state.md`.

@@ -5,7 +5,7 @@
 //! stopped as a whole still keeps out whom operators evicted, and misses the members that do not
 //! return.
 //!
-//! `docs/seeds.md` has the table of what survives a restart.
+//! `docs/run.md` has the table of what survives a restart.
 //!
 //! # How changes merge
 //!
@@ -30,6 +30,13 @@
 //!
 //! After a graceful stop of all members, a member that does not return is not counted as missing.
 //! But a node whose peers were all silent when it stopped counts them as missing.
+//!
+//! A peer that has left gracefully is not saved, unless it left while this node was leaving too
+//! (`left_together` in the file). That exception lets a cluster find itself after a full stop. Such
+//! a peer may be running again by the time the node restarts, so the node expects it.
+//!
+//! A node that takes over another member's file, and starts a new cluster, counts the file's peers
+//! as missing until an operator forgets them.
 //!
 //! # Doubtful facts
 //!

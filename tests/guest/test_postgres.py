@@ -12,7 +12,7 @@ from manual import blocks
 
 PREVIOUS_PROGRAM = Path.home() / ".cache/headcount" / (ROOT / "tests/released/previous").read_text()[:7]
 DROP_INS = "/etc/systemd/system/headcount.service.d"
-UPGRADE, WAIT = blocks("docs/upgrading.md", "Rolling upgrade")
+UPGRADE, WAIT = blocks("docs/routines.md", "Rolling upgrade")
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-//! The rolling upgrade of docs/upgrading.md among 24 agents, with a missing member, a ban and a
+//! The rolling upgrade of docs/routines.md among 24 agents, with a missing member, a ban and a
 //! session.
 //!
 //! In so large a cluster, a member probes only some of its peers.

@@ -46,7 +46,9 @@ fn the_routines_work_with_fixed_seeds_and_key_files() {
 
 #[test]
 fn every_routine_ends_with_a_check() {
-    let sections = page::sections();
+    let mut sections = page::sections();
+    // The tests in `tests/guest` run the commands of this section, which need the Debian package.
+    sections.retain(|(anchor, _)| anchor != "upgrading");
     assert_eq!(sections.len(), 11, "the tests above must follow every section");
     for (section, _) in sections {
         let last = page::steps(&section).pop().expect(&section);

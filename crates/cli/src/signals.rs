@@ -1,3 +1,8 @@
+//! The signals that stop a command.
+//!
+//! SIGQUIT stops every command as SIGTERM does. On Linux, SIGHUP stops a command that reloads
+//! nothing, except under `nohup`.
+
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

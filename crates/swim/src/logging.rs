@@ -3,6 +3,27 @@
 //!
 //! This module must not be named `log`: with its feature `log`, tracing's macros import the crate
 //! of that name.
+//!
+//! # Following a failure
+//!
+//! The filter `info,headcount::detector=debug` shows why a member was declared failed. In this
+//! shortened log of n2, the member n4 freezes and returns:
+//!
+//! ```text
+//! a probe got no ack member=n4
+//! asked peers about a silent member member=n4 peers=n1,n3
+//! a peer has answered about a silent member member=n4 peer=n1 finding=Confirm refused=false
+//! suspects a member member=n4 status=suspect accuser=n2 reason=silent witnesses=3
+//! declares a member failed member=n4 status=failed accuser=n2 reason=silent witnesses=1
+//! a member has refuted an accusation member=n4 version=alive(1798785408518.6766/1)
+//! ```
+//!
+//! `Confirm` means that the peer that was asked gets no ack from n4 either. `Vouch` means that the
+//! peer does get an ack, so only the link from n2 is bad. The version in the last line consists of
+//! the status, the generation, the id of the process and the incarnation.
+//!
+//! At the level `trace`, `headcount::merge` shows each adopted update and each refutation, with
+//! both versions and the sender. `headcount::messages` shows the kind and the peer of each message.
 
 use std::net::SocketAddr;
 

@@ -2,6 +2,8 @@
 //!
 //! It lies beside the state file and is not a field of it. So it is on disk before the command
 //! returns, and it survives a damaged state file.
+//!
+//! If the path in `--state` is a symbolic link, this file lies beside the link.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};

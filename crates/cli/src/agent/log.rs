@@ -6,6 +6,10 @@
 //!   level `debug`.
 //! - Once the node has started, JSON lines have `cluster` and `node` in the object `span`. The
 //!   exceptions are the count of dropped lines, and an error that ends the agent.
+//!
+//! The agent ignores a `RUST_LOG` that is meant for another program, such as `shop=debug`: any
+//! value without a default level and without a target for `headcount` or `openraft`. With
+//! `--log-format json`, an error that ends the agent is a JSON line too. No level hides that error.
 
 use std::io;
 use std::sync::OnceLock;

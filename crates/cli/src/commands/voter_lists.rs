@@ -1,4 +1,7 @@
 //! The note of `doctor` on members that are configured with different voters.
+//!
+//! It also covers different expected sizes, and skips members that have neither setting. Like the
+//! note on different releases, it has no log line and no metric.
 
 use std::collections::BTreeMap;
 

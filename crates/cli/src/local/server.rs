@@ -1,5 +1,32 @@
 //! The HTTP server of a local cluster: the routes under `/local`, the web UI, and the API of each
 //! node.
+//!
+//! - If the node whose view the web UI shows stops, the web UI moves to the first running node and
+//!   stays there. A command that the web UI suggests acts on the node that is shown: its `--agent`
+//!   is a separate loopback port of that node.
+//! - The web UI shows a fault before the nodes detect it, as in "n4 is powered off, but n1 reports:
+//!   all 5 members are up".
+//! - The arrow keys, Home and End move between the nodes, and Space selects one.
+//! - The web UI, the prompt's `views` and `GET /local` share one verdict on views. Cuts or 100 %
+//!   loss that leave no path between some running nodes count as a partition. Under other faults of
+//!   links, the views can be equal, and the summary names the fault: "converged, but 1 link is
+//!   cut".
+//!
+//! - `GET /local` returns `nodes`, `views` and `link_fault`. Each node has `name`, `state`,
+//!   `address`, `side`, `cut_from`, `loss_percent`, `delay_ms` and `view_id`. A `state` is
+//!   `running`, `paused`, `powered_off`, `killed` or `left`. `views` is as in the JSON of `sim
+//!   run`. `link_fault` describes the cuts, loss or delays in words, or is null.
+//! - `GET /local/views` returns the views as a text table.
+//! - `GET /local/nodes/NAME/PATH` is `GET /PATH` of a running or paused node.
+//! - `POST /local/kill`, `/power-off`, `/pause`, `/resume`, `/leave`, `/restart` and `/partition`
+//!   act on `{"nodes": ["n1", "n3-n5"]}`. `/pause` also takes `"for": "2s"`. `/crash` means
+//!   `/kill`, and `/freeze` means `/pause`.
+//! - `POST /local/add` starts a node, and `POST /local/heal` ends all network faults.
+//!
+//! An action returns the fields of `GET /local` and a `message`, 404 for an unknown node, or 409 if
+//! a node is in the wrong state. Unlike the agent's routes, these routes accept a request with an
+//! `Origin` header, if that header names this server. The first running node answers all other
+//! routes.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -11,7 +11,7 @@ fn series(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn every_series_is_documented_with_its_type() {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/health.md");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md");
     let docs = fs::read_to_string(docs).expect("the operators' page");
     let agent = Agent::start("a", &[]);
     let (status, text) = agent.request("GET", "/metrics", "");
@@ -25,7 +25,7 @@ fn every_series_is_documented_with_its_type() {
     assert_eq!(names, comments("# HELP "));
     let missing: Vec<_> =
         names.iter().filter(|name| !docs.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "not in docs/health.md: {missing:?}");
+    assert!(missing.is_empty(), "not in docs/reference.md: {missing:?}");
     for series in series(&text) {
         let name = series.split('{').next().expect("a name");
         let parts = ["_bucket", "_count", "_sum"];

@@ -89,16 +89,19 @@ impl Problem {
     ///   take.
     /// - `cannot_lead`: this member's keys leave no room to announce it as a leader, or the lease
     ///   requests of an embedded candidate keep failing.
+    /// - `check_not_run`: the service check keeps its last result.
     /// - `clock`: this node's clock differs from most peers' clocks by more than a minute.
     /// - `congested`: this node has been withholding messages for 30 periods.
     /// - `cut_off`: a tenth of the cluster, on at least two hosts, fell silent together, or the
     ///   cause of the health level is `cut_off`.
+    /// - `damped`: also ends with `undrain` or a restart of the member.
     /// - `flapping`: ends three minutes after the member's last return.
     /// - `isolated`: if no other member is left, this ends once no member is missing and no
     ///   configured seed is silent, apart from this node's own address.
     /// - `keys_differ`: a member has been behind for 20 s. That member tells a slow transfer from
     ///   blocked TCP (`no_streams`) and from an MTU black hole (`mtu`). These three end at most
     ///   30 s after their cause.
+    /// - `keys_waiting`: sharded keys have waited for a live member for over a detection time.
     /// - `local_address`: this node advertises a loopback or link-local address to other hosts, or
     ///   waits for an address that matches `--advertise`.
     /// - `lossy_link`: one or two outages do not count, however long they are. The problem ends
@@ -113,12 +116,15 @@ impl Problem {
     /// - `none_serving`: every live member is `draining` or `not_serving`. A minority does not
     ///   report it while a missing server may still run.
     /// - `not_admitted`: within the last 10 s, the agent has refused a user on its HTTP port.
-    /// - `old_release`: a live member runs a release that this node does not support.
+    /// - `old_release`: a live member runs a release before the previous one, or has no protocol
+    ///   version in common with this node. Only `doctor` sees a member of 0.2.0.
     /// - `overloaded`: within the last 30 s, calls from or to this node found no room. The text
     ///   names the service.
     /// - `parameters_differ`: two clusters with members of 0.3.0 have merged, or this release
     ///   cannot use the cluster's detector, period or detection time.
     /// - `seed_silent`: also if the seed closes the connection.
+    /// - `state_file`: also if the file has a newer format and cannot be renamed. The node then
+    ///   saves no state until the file is moved.
     /// - `table_full`: the member table is 70 % full.
     /// - `voters`: voters are silent, stopped, behind with their log, too slow for the shortest
     ///   lease, or have different lists.

@@ -2,6 +2,10 @@
 //!
 //! A note changes neither the health of a node nor any exit code. Inspectors get its text, which
 //! therefore quotes no key, path or output of a command.
+//!
+//! A node logs each note once as a warning, with its kind in the field `note`. An agent also lists
+//! it in `notes` of `/v1/health`. `doctor --node` does not show `doubtful_file`. Only an agent that
+//! other hosts can reach has `unsaved_maps`, and `--save-maps off` ends that note.
 
 use std::net::SocketAddr;
 

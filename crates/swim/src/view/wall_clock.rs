@@ -12,6 +12,9 @@
 //! ```
 //! Only a round moves the time by much. So neither a step of one clock nor an outdated reading ends
 //! a ban or an entry.
+//!
+//! Clocks agree if they are within a minute of each other. With more than nine hosts, a node asks
+//! just eight random peers, and takes their time only if all eight agree.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -74,7 +74,7 @@ fn every_kind_of_problem_has_an_alert_or_is_listed_as_needing_none() {
     let queries = rules.lines().filter(|line| line.contains("headcount_problems{kind="));
     let alerted = queries.flat_map(selected).map(|(_, kind)| kind);
 
-    let page = fs::read_to_string(deploy("../docs/health.md")).expect("the page");
+    let page = fs::read_to_string(deploy("../docs/reference.md")).expect("the page");
     let section = page.split("\n#").find(|it| it.starts_with("### Problems without an alert"));
     let cells = section.expect("the list").lines().filter_map(|row| row.split('|').nth(1));
     let exempt = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
@@ -83,7 +83,7 @@ fn every_kind_of_problem_has_an_alert_or_is_listed_as_needing_none() {
     let mut kinds = headcount::Problem::KINDS.to_vec();
     covered.sort_unstable();
     kinds.sort_unstable();
-    assert_eq!(covered, kinds, "each kind belongs either in the rules or in docs/health.md");
+    assert_eq!(covered, kinds, "each kind belongs either in the rules or in docs/reference.md");
 }
 
 /// The labels and values that queries select, for example two in `{event=~"joined|left"}`.

@@ -4,6 +4,9 @@
 //! that had failed before this agent learned of it. A failed member stays listed for
 //! `--missing-ttl`, whether that ends before or after the event `forgotten`. Only the event
 //! `removed` ends the listing.
+//!
+//! The event `leader` has the fields `group` and `leader`. The event `doubt_changed` has the
+//! agent's new doubt, or `null`, in the field `doubt`. The snapshot lacks that field.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,11 @@
-//! The HTTP API of sessions. `docs/http.md` documents it for users.
+//! The HTTP API of sessions. `docs/reference.md` documents it for users.
+//!
+//! A PUT whose body exceeds 4 KiB gets 413. A PUT without settings restores those of a session that
+//! expired less than ten minutes ago. If the agent does not know the session, the defaults apply
+//! and the agent logs a warning.
+//!
+//! A restarted agent accepts the names of its earlier sessions. If it has restarted at another
+//! address, it must first take over its own name, so such a PUT waits for up to six periods.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

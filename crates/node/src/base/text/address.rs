@@ -1,5 +1,16 @@
 //! The address syntax of all options: `HOST`, `HOST:PORT` or `:PORT`. An IPv6 address may have
 //! brackets. Each option supplies its own defaults for the part that is left out.
+//!
+//! - Without a port, `--advertise` takes the port of `--bind`. The HTTP options accept no host name
+//!   other than `localhost`.
+//! - A seed must have a host. A seed that is only a number is skipped and reported as a problem,
+//!   and an agent refuses to start if it has no other source of seeds.
+//! - An address with two readings is refused: an IPv6 address without brackets whose last group may
+//!   be a port, as in `fd00::1:7001`, and an IPv4 address whose leading zeros would change it as
+//!   octal numbers, as in `10.0.0.010`. In a seed file, the output of a seed command or a ticket,
+//!   only that entry is skipped and reported.
+//! - `--advertise` reads `fd00::1:7001` as an address without a port, so that it takes a pod's
+//!   address as it is.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

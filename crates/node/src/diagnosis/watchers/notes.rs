@@ -1,4 +1,13 @@
 //! Finds the [notes](crate::diagnosis::notes) of a node.
+//!
+//! - `no_seed` comes late, especially in a large cluster, because a node makes no extra attempts
+//!   for it. The node waits until, at each configured seed, the first and the latest unanswered
+//!   connection are at least `--tombstone-ttl` apart. A seed with another cluster name or key
+//!   counts as unanswered, and the peers of a state file are not configured seeds. A node that is
+//!   itself a seed has the note only while it has no peer.
+//! - `unheard_seed` needs a node that has begun a new cluster and saves no maps.
+//! - `voter_left`: a node that starts more than `--tombstone-ttl` after the voter has left has the
+//!   problem `unknown_voter` instead.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,5 +1,20 @@
 //! Reports the settings that have no effect in this node's cluster, and members that may run with
 //! other parameters.
+//!
+//! An agent reports `setting_ignored` in these cases:
+//!
+//! - The cluster uses another `--detection-time`, `--period` or `--detector` than the agent was
+//!   given.
+//! - `--missing-ttl` or `--tombstone-ttl` is too short for the cluster, so the agent has raised it,
+//!   or `--missing-ttl` exceeds 49 days.
+//! - `--period-max` is set, but the cluster's detector is `observers`, or its period is at least
+//!   that long.
+//! - `--will on` is set, but the cluster's detector is `swim` or `lifeguard`.
+//! - With those two detectors, `--detection-time` and `--period` both differ from their defaults,
+//!   and the detection time is shorter than five periods. It then does not shorten the suspicions.
+//!
+//! If two running clusters with different values merge, their members may keep their own values
+//! until the next `headcount set`.
 
 use headcount_state::KeyIds;
 use headcount_swim::{Config, Detector, Engine};

@@ -1,4 +1,15 @@
 //! Metrics of calls, by direction and service.
+//!
+//! The label `kind` of an error is one of these:
+//!
+//! - `failed` and `panicked` describe the handler, and `unknown_service` means that there is none.
+//! - `cancelled` means that the caller dropped the call, that the handler exceeded its time limit,
+//!   or that the node stopped.
+//! - Only outgoing calls can be `overloaded`, `not_delivered` (the handler did not run) or
+//!   `no_answer` (it may have run).
+//!
+//! Each direction names up to 64 services. All others count as `(other)`, and so do incoming calls
+//! to a service that the node does not serve.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Prometheus metrics of a node, read at each scrape. `docs/health.md` lists them.
+//! Prometheus metrics of a node, read at each scrape. `docs/reference.md` lists them.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

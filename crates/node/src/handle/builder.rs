@@ -235,13 +235,12 @@ impl Builder {
 
     /// Sets how many members this node must see, including itself, before it becomes ready. Use
     /// this if all nodes of a new cluster start at once and must find each other before they begin
-    /// work. A restarted node does not wait if its [state file](Builder::state_file) lists a peer
-    /// that it has met under its present name, and that had not left. This rule has two limits:
+    /// work. A restarted node does not wait if its [state file](Builder::state_file) shows that the
+    /// cluster had reached this size, and lists a peer that the node has met under its present
+    /// name, and that had not left.
     ///
-    /// - A node that restarts before the cluster has reached this size no longer waits. Delete its
-    ///   state file before such a restart.
-    /// - After a graceful stop of all members, the nodes wait for this many members again. If fewer
-    ///   may return, lower the value to 1 once the cluster has formed.
+    /// After a graceful stop of all members, the nodes wait for this many members again. If fewer
+    /// may return, lower the value to 1 once the cluster has formed.
     ///
     /// Default: 0. With 0 or 1, a joining node is ready as soon as it has found another member. The
     /// two values differ only if the seeds are host names that all resolve to this node. In that
@@ -475,6 +474,9 @@ impl Builder {
     /// Each node needs a file of its own, in a writable folder. The file is created if it does not
     /// exist. If the file has unreadable lines, the node logs a warning and keeps a backup copy of
     /// the file.
+    ///
+    /// A power failure loses at most one minute of the history. The node does not start if the file
+    /// cannot be opened, is in use, or belongs to another cluster.
     pub fn history_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.history_file = Some(path.into());
         self

@@ -8,7 +8,7 @@
 //! processes crash, freeze and restart. Checkers compare the events of all nodes with the ground
 //! truth. The same scenario and seed give the same [`Report::trace_hash`].
 //!
-//! A scenario is a TOML file (`docs/simulation.md` describes every field) or built in Rust:
+//! A scenario is a TOML file ([`Scenario`] describes every field) or built in Rust:
 //!
 //! ```
 //! use std::time::Duration;

@@ -80,17 +80,17 @@ pub struct EmbeddingGuide;
 #[doc = include_str!("../../docs/sharding.md")]
 pub struct ShardingGuide;
 
-/// Compiles the examples of the guide to load balancing, one of which needs tonic.
-#[cfg(all(doctest, feature = "system-tests"))]
-#[doc = include_str!("../../docs/balancing.md")]
+/// Compiles the example of the guide to load balancing.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/watch.md")]
 pub struct BalancingGuide;
 
 /// Compiles the example of the guide to quorum.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/quorum.md")]
+#[doc = include_str!("../../docs/leaders.md")]
 pub struct QuorumGuide;
 
-/// Compiles the example of the guide to local clusters.
+/// Compiles the example of the guide to local and simulated clusters.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/local.md")]
+#[doc = include_str!("../../docs/simulation.md")]
 pub struct LocalGuide;

@@ -1,4 +1,14 @@
 //! Finds the faults that best explain a report about a running member.
+//!
+//! Where faults overlap:
+//!
+//! - A fault that can cause a failure by itself ranks above a fault that the detector tolerates,
+//!   such as 5 % packet loss.
+//! - A fault that still lasts ranks above a fault that has ended.
+//! - Faults that explain the failure equally well are all named: "not dead, but behind a cut link
+//!   and paused". The line of the timeline stands under only one of them.
+//! - These never explain a failure: a hang-up that closes no port, a jump of the wall clock, and a
+//!   latency that adds at most a tenth of the detection time to a round trip.
 
 use std::collections::BTreeSet;
 

@@ -18,6 +18,9 @@ pub struct Expect {
     /// Convergence: no later than this after the last change (start, fault, end of a fault), all
     /// running nodes that can reach each other have the same view, of exactly these nodes, and keep
     /// it.
+    ///
+    /// The check ignores negligible faults, such as a loss of 1 %. It also ignores temporary
+    /// suspicions, except at the end of the run.
     #[serde(with = "duration::option", skip_serializing_if = "is_default")]
     pub converge_within: Option<Duration>,
     /// Members in rejoin back-off may be missing from views, and their return counts as a change.
@@ -58,6 +61,9 @@ pub struct Expect {
     #[serde(skip_serializing_if = "is_default")]
     pub count_all_processes: bool,
     /// No node raises an alarm before the first fault. Default false.
+    ///
+    /// An alarm is a report of isolation, a suspicion, a failure, an unreachable member or a worse
+    /// health level, after the cluster has formed. The check is skipped if the network has loss.
     #[serde(skip_serializing_if = "is_default")]
     pub no_alarms: bool,
 }
@@ -164,6 +170,8 @@ pub struct StatusRule {
 }
 
 /// A status of a member, as an observer shows it.
+///
+/// A file may also use the words of the tables, such as `up` and `down`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Shown {

@@ -39,8 +39,12 @@ pub use regression::Regression;
 pub use wills::{HangUp, WillSettings};
 use write::is_default;
 
-/// A test of a whole cluster, read from a TOML file or built in Rust. `docs/simulation.md`
-/// describes every field.
+/// A test of a whole cluster, read from a TOML file or built in Rust. `docs/simulation.md` has an
+/// example.
+///
+/// In a file, fields have the same names as here, and only `name`, `nodes` and `duration` are
+/// required. Variants are written in snake case, and a blank or a hyphen may replace an underscore.
+/// Durations are written as in `200ms`, `1.5s` or `1h 30min`, and fractions as `0.02` or `"2%"`.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
@@ -73,7 +77,7 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "is_default")]
     pub completeness: bool,
     /// How far the probe schedule has advanced when a process starts. By default it follows from
-    /// the seed.
+    /// the seed. Set it to give all seeds the same probe times.
     #[serde(default, with = "duration::option", skip_serializing_if = "is_default")]
     pub(crate) probe_phase: Option<Duration>,
     /// When the earlier faults have settled. Convergence is judged then too, and the detection time
@@ -90,6 +94,10 @@ pub struct Scenario {
     #[serde(default, skip_serializing_if = "is_default")]
     pub start: Start,
     /// The faults. Those that begin at the same time are applied in this order.
+    ///
+    /// Results and settings number the faults in this order, as in `faults[0]` and the metrics
+    /// `fault_0_*`. A file may have a second list, `[[extra_faults]]`, which is appended to this
+    /// one.
     #[serde(default, alias = "extra_faults", skip_serializing_if = "is_default")]
     pub faults: Vec<Fault>,
     /// Settings of fast crash detection.
@@ -166,6 +174,7 @@ pub struct EngineSettings {
     #[serde(skip_serializing_if = "is_default")]
     pub copies: Option<u32>,
     /// With `spreads_as_memberlist`: transmissions of each claim, as a multiple of log10 N.
+    /// Default 4.
     #[serde(skip_serializing_if = "is_default")]
     pub retransmit: Option<u32>,
     /// How different tables are reconciled: `"auto"`, `"full"`, `"sketch"` or `"stream"`.
@@ -286,6 +295,10 @@ fn set<T>(field: &mut T, value: Option<T>) {
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkSettings {
     /// Latency of a datagram. Default: uniform, 500 us to 1,500 us.
+    ///
+    /// A file writes `"1ms"`, `{ uniform = { from = "1ms", to = "5ms" } }`,
+    /// `{ log_normal = { median = "2ms", sigma = 0.5 } }` or
+    /// `{ pareto = { least = "1ms", shape = 1.5, most = "2s" } }`.
     #[serde(deserialize_with = "Latency::read")]
     pub latency: Latency,
     /// Packet loss. 0 to 1, default 0.

@@ -1,4 +1,6 @@
 //! The result of the demo.
+//!
+//! With both `--json` and `--keep`, the `export` line goes to the standard error.
 
 use std::fmt::Write;
 use std::time::Duration;

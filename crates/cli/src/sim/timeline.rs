@@ -1,4 +1,7 @@
 //! Lays out the timeline of `headcount sim run`: each fault, and what followed.
+//!
+//! If the timeline is too long, suspicions and unreachable members are left out first, and then the
+//! latest lines. A note counts them, and gives the `replay` command that prints their events.
 
 use headcount::member::Time;
 use headcount_sim::{Simulation, TimelineLine};

@@ -1,5 +1,5 @@
 //! `headcount local --keep`: faults over HTTP and at the prompt, and the walk through
-//! `docs/local.md`.
+//! `docs/simulation.md`.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::fields::keys;
 
-const GUIDE: &str = include_str!("../../../../docs/local.md");
+const GUIDE: &str = include_str!("../../../../docs/simulation.md");
 const PROGRAM: &str = env!("CARGO_BIN_EXE_headcount");
 
 /// A running `headcount local --keep`.
@@ -110,7 +110,8 @@ fn the_guide_can_be_followed() {
         return headcount_tests::skip("curl (apt install curl)");
     }
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let mut blocks = GUIDE.split("```").skip(1).step_by(2);
+    let (guide, _) = GUIDE.split_once("\n## The simulator\n").expect("the simulator's section");
+    let mut blocks = guide.split("```").skip(1).step_by(2);
     let start = blocks.next().and_then(|block| block.strip_prefix("sh\nheadcount "));
     let local = Local::run(&start.expect("the start").split_whitespace().collect::<Vec<_>>());
     let mut embedded = None;

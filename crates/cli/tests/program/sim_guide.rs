@@ -4,10 +4,11 @@ use headcount_tests::headcount;
 
 const GUIDE: &str = include_str!("../../../../docs/simulation.md");
 
-/// The text of each code block that begins with `fence`. There must be one.
+/// The text of each code block about the simulator that begins with `fence`. There must be one.
 fn blocks(fence: &str) -> Vec<&'static str> {
+    let (_, guide) = GUIDE.split_once("\n## The simulator\n").expect("the simulator's section");
     let found: Vec<&str> =
-        GUIDE.split(fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
+        guide.split(fence).skip(1).filter_map(|rest| rest.split("```").next()).collect();
     assert!(!found.is_empty(), "the guide has no {fence}");
     found
 }
@@ -32,7 +33,7 @@ fn commands_print_their_samples() {
 #[test]
 fn the_sample_scenario_passes() {
     let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("one-of-eight-dies.toml");
+    let file = folder.path().join("my.toml");
     for scenario in blocks("```toml\n") {
         std::fs::write(&file, scenario).expect("it is writable");
         let ended = headcount(&["sim", "run", file.to_str().expect("text")]);

@@ -1,4 +1,21 @@
-//! The items of `timeline` in `headcount sim run --json`. The manual describes their fields.
+//! The items of `timeline` in `headcount sim run --json`.
+//!
+//! There is an item for the start, for each fault, and for the end of each lasting fault. A fault
+//! that repeats, such as a rolling deploy, has one item, whose delays range over all its steps.
+//!
+//! | field | meaning |
+//! |---|---|
+//! | `at_s` | when the item begins |
+//! | `kind` | `start`, `hang_up` or the kind of the fault |
+//! | `ends` | whether the fault ends here |
+//! | `text` | the line for people |
+//! | `views_equal_at_s` | when the views became equal; `null` if they never differed, or still differed at the next item |
+//! | `reactions[].event` | `suspected`, `refuted`, `unreachable`, `failed`, `recovered`, `left`, `joined` or `restarted` |
+//! | `reactions[].members` | the members that the event is about |
+//! | `reactions[].why` | a text for people if the members were declared failed while they ran, otherwise `null` |
+//! | `reactions[].observers`, `reports` | how many nodes reported the event, and how often in all; for `joined` and `restarted`, only nodes that started before the member count |
+//! | `reactions[].first_at_s`, `last_at_s` | the times of the first and the last report |
+//! | `reactions[].min_delay_s`, `max_delay_s` | the shortest and the longest time from a step of the fault to a report |
 
 use serde::Serialize;
 

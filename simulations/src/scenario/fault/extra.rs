@@ -95,10 +95,11 @@ pub enum ExtraFaultKind {
     PortMapping,
     /// Datagrams and streams leave from a second address of the host. Both arrive there too.
     SecondAddress,
-    /// Everything that the nodes receive comes from the loopback address of a proxy. Replies to
-    /// that address are lost.
+    /// Everything that the nodes receive comes from the loopback address of a proxy. Datagrams to
+    /// that address arrive, as with `--tcp-only`, and new streams to it are lost.
     Sidecar,
     /// The hosts get new addresses while their processes run. Nothing answers at the old ones.
+    /// Each process notices within 5 s and advertises its new address. Takes no `until`.
     AddressChange,
     /// Firewalls refuse inbound streams, reset open ones when they carry data, and answer datagrams
     /// with "port unreachable".
@@ -110,15 +111,21 @@ pub enum ExtraFaultKind {
     /// and each flow of datagrams goes to a random one that runs, which may be the sender.
     LoadBalancer,
     /// The affected hosts reach all other hosts through one shared link with a limited rate.
-    /// Requires targets, [`ExtraFault::kbit_per_s`] and [`ExtraFault::queue`].
+    /// Requires targets, [`ExtraFault::kbit_per_s`] and [`ExtraFault::queue`]. The metric
+    /// `fault_N_bandwidth_bytes` counts the bytes that were offered to the link.
     Bandwidth,
-    /// The nodes leave gracefully in turn, stay [`down`](ExtraFault::down), and return.
+    /// The nodes leave gracefully in turn, stay [`down`](ExtraFault::down), and return. The
+    /// default targets are all initial nodes. Stopped nodes are skipped and reported.
     RollingDeploy,
     /// Loses datagrams [`from`](ExtraFault::from) some nodes [`to`](ExtraFault::to) others. A file
-    /// may write `loss`.
+    /// may write `loss`. A link between two sites needs one fault for each direction.
     #[serde(alias = "loss")]
     LinkLoss,
     /// Adds a latency in the same way. A file may write `latency`.
+    ///
+    /// A latency that starts at 0 s and has no `until` is part of the network's normal state. So
+    /// the checks that look at the time before the first fault, `no_alarms` and `idle_within`, use
+    /// the next fault instead, if there is one.
     #[serde(alias = "latency")]
     LinkLatency,
 }

@@ -56,6 +56,21 @@ pub use targets::{Direction, FrozenTimers, Protocol, Targets};
 /// One thing that goes wrong (or right again). Times count from the start of the scenario.
 ///
 /// Faults of links affect all nodes if they name none and pick none at random.
+///
+/// Overlapping faults add up, and each ends at its own time. Of two clock drifts, the later one
+/// applies.
+///
+/// In a file, `kind` is the name of the variant in snake case, or an [`ExtraFaultKind`]. The
+/// commands of `headcount local` are accepted too:
+///
+/// | `kind` | means |
+/// |---|---|
+/// | `kill` | `crash` |
+/// | `power-off` | `crash` with `silent = true` |
+/// | `pause` | `freeze` |
+/// | `add` | `join`, by default of one node |
+/// | `tag` | `update` |
+/// | `drain`, `undrain` | an `update` of `serving` |
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 // With `remote`, the derives become functions that the two traits call for all variants but `Extra`.
 // An untagged variant would replace every error by "did not match any variant".

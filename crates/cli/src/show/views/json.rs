@@ -1,4 +1,8 @@
 //! The views as JSON.
+//!
+//! In `headcount sim run --json`, `views` has one such document for each `--at` and for the end.
+//! The field `converged` is weaker than `verdict`: it is true if all nodes have the same view, even
+//! if that view is out of date.
 
 use std::collections::{BTreeMap, BTreeSet};
 

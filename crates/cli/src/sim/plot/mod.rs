@@ -1,4 +1,9 @@
 //! `headcount sim plot`: plots the runs of a scenario on a self-contained HTML page.
+//!
+//! The replay shows the first seed. The command exits with 0 even if a check fails.
+//!
+//! `docs/images/spread.png` is from a run like
+//! `headcount sim plot example --nodes 50 --seed 1 --set network.loss=0.3`.
 
 pub mod chart;
 pub mod curves;

@@ -18,7 +18,7 @@
 //! Only observed time counts. Time in which the observer was stopped or isolated is neither uptime
 //! nor downtime. A failure counts if the member was up before and the observer was not isolated. An
 //! outage counts towards the mean time to recovery if the observer saw all of it.
-//! `docs/health.md` has the definitions as formulas, and a worked example.
+//! This crate's README has the definitions as formulas, and a worked example.
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 

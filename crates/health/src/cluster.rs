@@ -92,6 +92,16 @@ impl MissingCause {
 /// passed (24 hours by default). Until then, the member counts as failed even if it is no longer in
 /// the member table.
 ///
+/// A member also counts as missing if it has not answered this node for three detection times,
+/// unless other members report that it answers them. So the level can stay healthy while a single
+/// link is cut. A stricter rule applies once this node tests all its links, as it does after it
+/// finds a bad one: a member that is silent in that test counts as missing, even if it answers
+/// other members. So a node that is cut off from a whole zone reports a lower level.
+///
+/// After a partition that lasts longer than `missing_ttl`, the returning nodes do not learn which
+/// members have left the cluster in the meantime. They count those members as missing until an
+/// operator forgets them.
+///
 /// A failed member is *replaced* while a live member has its address, zone and tag keys, and
 /// appeared after the failed member was last heard. A replaced member counts in `missing`, but does
 /// not lower the `level`. While its successor is down for longer than a restart takes, it lowers
@@ -106,6 +116,10 @@ pub struct ClusterHealth {
     /// The health level. The level worsens at once when members fail. To prevent flapping, it
     /// improves only after the failed members have rejoined and stayed up for twice the failure
     /// detection time.
+    ///
+    /// After fast crash detection has found a crash, the level waits one second for a restart. If
+    /// members return one after another, the level can rise in steps, each with its own delay. So
+    /// the level can lag behind the counts, as in "DEGRADED: 5 of 5 members are up".
     pub level: HealthLevel,
     /// Number of members that are alive or suspect, this node included. The count is 1 while this
     /// node is isolated (receives no packets from any member).

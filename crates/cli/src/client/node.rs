@@ -3,6 +3,17 @@
 //! Only TCP is used. `diff`, `rtt`, `view --census`, `wait --converged` and the web UI connect to
 //! each member directly, also to members that are listed as down. If the user gives no cluster
 //! name, an unencrypted node tells its own, and counts a rejected frame.
+//!
+//! Commands print the same as with an agent, except for these:
+//!
+//! - If a problem's description could contain a path or a secret, the problem is shown without that
+//!   text. The node's log has the text.
+//! - `report`, and `events` without `--follow`, omit changes of leaders, and cover only the 1,024
+//!   members with the most recent events. For any other member, use `report --member`.
+//! - `events --follow` and `ui` poll twice a second, so they miss changes that are undone between
+//!   two polls. They report changes of members, partitions, isolation, health and quorum. Other
+//!   events need an agent.
+//! - `state` has no `watch`, and writes only to shared maps.
 
 use std::io::ErrorKind::BrokenPipe;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,9 @@
 //! `headcount wait`: blocks until a cluster has its members or has converged, or until a member has
 //! caught up.
+//!
+//! It keeps trying while the agent or node has not started yet, but a wrong key ends it at once. If
+//! the agent is alone, a `wait` without conditions passes with a warning, so that hosts can start
+//! one after the other.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;

@@ -510,6 +510,10 @@ impl Node {
     /// Sets the load that this node reports with every heartbeat, in percent; values above 100
     /// count as 100. `None` reports no load.
     ///
+    /// Headcount does not measure load, so an agent's own load is always empty.
+    /// `headcount members --wide` shows the load of the members that a node is in direct contact
+    /// with.
+    ///
     /// # Errors
     /// [`NodeError::Stopped`] if the node has stopped.
     pub async fn set_load(&self, percent: Option<u8>) -> Result<(), NodeError> {

@@ -145,6 +145,11 @@ pub struct Config {
     /// healthy. A higher limit also makes the node adapt [`Config::probe_timeout`] to the
     /// round-trip time and send pings twice on lossy links. The limit stays if the cluster's period
     /// changes.
+    ///
+    /// A longer period delays detection: a dead member is suspected after about two current
+    /// periods, and sometimes several more. The suspicion timeout that follows does not grow.
+    /// `headcount health` prints the current period, and `headcount sim run adaptive-period` shows
+    /// how it grows.
     pub period_max: Duration,
     /// How long a node waits for the ack of a direct ping before it starts indirect probes. Range:
     /// 1 ms to three quarters of the protocol period, which leaves time for the indirect probes.

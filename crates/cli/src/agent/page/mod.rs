@@ -1,5 +1,10 @@
 //! The web page of an agent. It has no build step: browsers get the files of this folder as they
 //! are.
+//!
+//! Browsers limit the connections to one address, so only the three most recently used tabs receive
+//! all events. Further tabs stay current, but list only the changes of a member's status. If the
+//! page loses events, as when its agent restarts, it marks the gap and lists the changes that the
+//! next view shows.
 
 pub(crate) mod view;
 

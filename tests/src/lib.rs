@@ -85,7 +85,7 @@ pub struct ShardingGuide;
 #[doc = include_str!("../../docs/watch.md")]
 pub struct BalancingGuide;
 
-/// Compiles the example of the guide to quorum.
+/// Compiles the example of the guide to leader election and quorum.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/leaders.md")]
 pub struct QuorumGuide;

@@ -68,7 +68,8 @@ impl Basis {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuorumVerdict {
     /// No other voter has answered this node within the failure detection time (5 s by default).
-    /// This is also the verdict while this node is not a member of the cluster.
+    /// This is also the verdict while this node is isolated, or not a member of the cluster. If a
+    /// cluster has only one voter, that voter has a majority even while it is isolated.
     Lost,
     /// This node can reach some voters (members that count towards the quorum), but not a strict
     /// majority. If a partition splits the voters exactly in half, both sides are minorities.

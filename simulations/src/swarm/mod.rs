@@ -307,7 +307,7 @@ fn choose_detector(scenario: &mut Scenario, drawn: usize) {
     scenario.network.loss = 0.0;
 }
 
-/// Configures a quorum in small clusters, if the faults meet the conditions of `docs/quorum.md`.
+/// Configures a quorum in small clusters, if the faults meet the conditions of `docs/leaders.md`.
 fn choose_electorate(scenario: &mut Scenario, drawn: usize) {
     let breaks_promise = |fault: &Fault| matches!(fault, Fault::Namesake { .. });
     if scenario.most_nodes() > 40 || scenario.faults.iter().any(breaks_promise) {

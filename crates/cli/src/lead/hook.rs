@@ -25,6 +25,8 @@
 //!   `exec 3>&1`.
 //! - A descendant that `lead` may not signal, as under `sudo`, is left running. The log and
 //!   `doctor` name it. No demotion or fence waits for it.
+//! - A descendant survives by accident if it runs in the background with a cleared environment and
+//!   redirected output. Keep the environment, or let the hook wait for the process.
 //!
 //! Without `/proc`, as on macOS, only the hook's process group is killed.
 //!

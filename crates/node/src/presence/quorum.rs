@@ -44,6 +44,10 @@ impl QuorumSnapshot {
 /// After a partition begins, [`Quorum::is_majority`] therefore turns false on the minority side
 /// within the detection time (5 s by default). On the majority side it stays true.
 ///
+/// A node has a majority within the detection time plus 2 s if it knows and can reach a majority of
+/// the voters, and each of them has been running for the detection time. `Event::QuorumChanged` and
+/// the metric `headcount_quorum` report changes of the verdict.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), headcount::NodeError> {
@@ -98,7 +102,7 @@ impl QuorumSnapshot {
 /// `HEADCOUNT_THOROUGH=1 cargo test -p headcount-sim --test it the_cost -- --nocapture`
 /// prints the traffic.
 ///
-/// `docs/quorum.md` explains how to define and change the voters.
+/// `docs/leaders.md` explains how to define and change the voters.
 #[derive(Clone, Debug)]
 pub struct Quorum {
     snapshot: QuorumSnapshot,

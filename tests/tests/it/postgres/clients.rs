@@ -1,11 +1,11 @@
-//! Follows the client recipes of docs/postgres.md. Needs the role `shop`, and [`SETTING`] in the
-//! configuration.
+//! Follows the recipes of examples/postgres/clients/README.md. Needs the role `shop`, and
+//! [`SETTING`] in the configuration.
 
 use headcount_tests::skip;
 
 use super::group::{Group, NAMES, until};
 
-const PAGE: &str = include_str!("../../../../docs/postgres.md");
+const PAGE: &str = include_str!("../../../../examples/postgres/clients/README.md");
 
 pub(super) const SETTING: &str = "ON_PRIMARY=pgbouncer-hook";
 

@@ -2,6 +2,11 @@
 //!
 //! `headcount keygen` prints `KEY # id`. When such lines are joined with commas, or a file lacks
 //! its last line break, the first comment runs over all later items.
+//!
+//! So after `KEY # id`, another key counts if it follows directly or after a comma without spaces.
+//! Any other key in a comment is ignored with a warning, as are `plain` and `revoked`. A line that
+//! starts with `#` gets no warning. If the keys in comments would make the list invalid, as with a
+//! repeated or a seventh key, they are all ignored with a warning.
 
 use crate::key::Key;
 

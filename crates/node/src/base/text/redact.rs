@@ -1,4 +1,17 @@
 //! Keeps misplaced encryption keys and tickets out of messages.
+//!
+//! Errors, problems and the logs of the agent and of Python show `[secret]` in place of text that
+//! has the form of a key or a ticket. If a key file or a ticket file does not exist, the error
+//! shows only the existing folder of its path.
+//!
+//! # Limits
+//! - A key that is passed as a member's name or as a tag is published to the cluster, if its text
+//!   is a valid name or tag.
+//! - Members' names and the replies of handlers are not redacted, with one exception: an error
+//!   message may hide a name that looks like a key.
+//! - If a handler or a hook prints a key, the key can appear in logs, failure messages and
+//!   warnings. Only tickets are redacted there, because a key looks like a hash that a command may
+//!   print on purpose. A node's problems show neither keys nor tickets.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

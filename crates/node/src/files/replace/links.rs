@@ -1,4 +1,14 @@
 //! Decides whether root may write through a symbolic link of another user.
+//!
+//! Another user could plant a link to make root overwrite a file. So for the files of `--state`,
+//! `--history`, `--arbiter`, `watch --write` and `report --html`, root refuses another user's link,
+//! except in two cases where that user could change the target anyway:
+//!
+//! - The user owns the target or the target's folder.
+//! - The user can write to the target's folder, and the folder is not sticky. If the user has that
+//!   right only through an ACL or an LDAP group, the link is refused.
+//!
+//! Links among the parent folders of a path are not checked.
 
 use std::fs::{self, Metadata};
 use std::io;

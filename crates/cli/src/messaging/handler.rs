@@ -1,5 +1,22 @@
 //! What the command of `subscribe` or `serve` gets. A payload reaches it only on the standard
 //! input.
+//!
+//! The command gets the sender's name in `HEADCOUNT_SENDER`. This name is not authenticated. If the
+//! command fails, `subscribe` or `serve` logs the failure. The caller of a query sees the failure
+//! too, but the publisher of an event does not.
+//!
+//! `subscribe` and `serve` wait while their agent is not running. On SIGTERM they drop and log the
+//! work that has not started. They give running commands 30 s to finish, and then kill them. A
+//! second signal kills the commands at once.
+//!
+//! # Serf's handlers
+//! With `--format serf`, the command gets the `SERF_` variables. If the payload is not empty, the
+//! command's input ends with a newline. The command's standard error is part of its answer.
+//!
+//! - `SERF_USER_LTIME` and `SERF_QUERY_LTIME` are local counters that start at 1 in each process,
+//!   so do not compare them between hosts.
+//! - `SERF_SELF_ROLE` and `SERF_TAG_*` contain the agent's tags. Every admitted user can change
+//!   these tags, so treat the variables as untrusted input.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,8 @@
 //! `headcount serve`: answers queries with the output of a command.
+//!
+//! `serve` waits until the command's standard output is closed. A background process that the
+//! command starts keeps it open, unless its output is redirected. The query name `arbiter` and
+//! names that begin with `headcount.` are reserved.
 
 use std::ffi::OsString;
 use std::sync::Arc;

@@ -1,4 +1,24 @@
 //! `headcount subscribe`: prints the events of a topic, or runs a command for each.
+//!
+//! A subscription begins when the command reports `subscribed`, which can take 3 s. Keep
+//! subscribers running instead of starting them often, because a new subscription contacts every
+//! live member to learn which messages were published before it began.
+//!
+//! # Lost messages
+//! | report | cause |
+//! |---|---|
+//! | `missed` | The subscriber was cut off or too slow, and the messages are gone. |
+//! | `gap` | Messages may be lost. The subscriber has reconnected to its agent, a member has failed, or a member has left or restarted while it was out of reach. |
+//! | `skipped` | A publisher was out of reach when the subscription began. Its stored messages may be older than the subscription, so they are not delivered. |
+//!
+//! A loss is not reported in three cases:
+//!
+//! - The publisher sends messages during a network outage, and leaves the cluster less than one
+//!   protocol period after the outage. The subscriber's agent sees a graceful leave, and so assumes
+//!   that all messages were delivered.
+//! - The subscriber is connected, but the publisher leaves before it has delivered its messages.
+//!   Only the publisher's log shows this loss.
+//! - The subscriber's agent never learns of the publisher.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;

@@ -1,5 +1,13 @@
 //! The change feeds of the store. Each prefix has its own, so that other keys never push a reader's
 //! changes out of it. The feeds of a map share one task, so a write wakes only those that it concerns.
+//!
+//! A stream sends a `snapshot`, followed by `set` and `deleted` events. When a member fails, leaves
+//! or restarts, the stream sends `deleted` for each key that the member had. If the member returns,
+//! the stream sends `set` for each key that it has then.
+//!
+//! A client that reconnects within 30 s, with the same prefix and `Last-Event-ID`, receives up to
+//! 1,024 missed changes, unless 256 other prefixes were abandoned meanwhile. Otherwise it receives
+//! a new `snapshot`, which replaces everything that it knew.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

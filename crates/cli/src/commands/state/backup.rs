@@ -7,6 +7,9 @@
 //! ```
 //!
 //! Backups are stored data. Readers refuse unknown fields, so a new field needs a new version.
+//!
+//! A value that is not text is in `value_base64`. If you remove entries from a backup, correct
+//! their number in the end marker. The file has the mode 0600.
 
 use std::io::{self, Read, Write};
 

@@ -1,5 +1,12 @@
 //! `headcount state import`: restores a backup, or writes the output of `state list --json` to a
 //! shared map.
+//!
+//! An entry of a backup that has no lifetime is dated now. An entry with a lifetime keeps its
+//! timestamp, or is dated 1 ms after a later write or deletion of that entry. `--replace` also
+//! deletes an entry whose version in the backup has expired.
+//!
+//! The entries of a list are dated now, and unknown fields are refused. An agent or node of 0.3.0
+//! takes only lists, without `--replace`.
 
 mod file;
 mod plan;

@@ -23,7 +23,9 @@ const DAY: Duration = Duration::from_secs(86_400);
 ///
 /// With the defaults, two flaps in a row have no effect. A third within 20 s delays the member by
 /// about 85 s. Each further flap delays it longer, up to `longest`. A flap counts from when the
-/// node saw it, even if the balancer is polled much later.
+/// node saw it, even if the balancer is polled much later. If the balancer is idle for more events
+/// than the node buffers (`event_buffer`, 1,024 by default), it counts at most one flap per member
+/// for that time.
 ///
 /// Damping does not apply to the last remaining member, or to a member that was only unreachable
 /// from this node. Nor does it apply to a process that has restarted after fast crash detection

@@ -43,6 +43,8 @@
 //! - A serving member that matches is inserted. A member that fails, leaves, drains or stops
 //!   serving is removed at once. A member with a new address or a new process is removed and
 //!   inserted again.
+//! - A member that is unreachable from this node, or loses a required tag, is removed at once too.
+//!   A member that returns from a failure is inserted when its recovery period ends.
 //! - A *suspect* member stays, because most suspicions are refuted. Removing suspects on one
 //!   observer's claim would cost healthy capacity just when it is short. [`Weighed`] services make
 //!   a suspect ten times as expensive, so that others are preferred.
@@ -53,8 +55,16 @@
 //! - A [`Weighed`] or [`Supervised`] service whose `poll_ready` fails is made anew after a pause.
 //! - When the node stops, the balancer keeps the last members.
 //!
+//! # gRPC
+//! With the Cargo feature `tonic`, `ServingMembers::feed` keeps the members of tonic's
+//! `Channel::balance_channel` up to date. The documentation of that method has an example.
+//!
+//! # Consistent hashing
 //! [`Rendezvous`] maps keys to members, for caches and partitions. When a member comes or goes,
-//! only its keys move.
+//! only its keys move. To keep its members up to date, pass each change from [`ServingMembers`] to
+//! [`Rendezvous::follow`]. With zone preferences or damping, two clients can have different
+//! members, and so pick different owners. If all nodes must agree on the owner, use
+//! [`headcount::Node::assignment`].
 
 #![doc(test(attr(allow(unused), deny(unused_must_use))))]
 

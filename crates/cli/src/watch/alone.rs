@@ -4,6 +4,17 @@
 //! own sessions does, and a restarted agent knows its silent peers without their tags, or not at
 //! all. For up to ten minutes, `watch` then puts the peers of its last view back into each
 //! view. So changes of the agent and its sessions still take effect.
+//!
+//! This protection has limits:
+//!
+//! - `watch` keeps peers only if at least two of them are silent.
+//! - The agent must use the default failure detector.
+//! - With `--status down`, `watch` keeps no peer.
+//! - A peer is dropped when its host refuses a connection. Failing open can still keep that peer in
+//!   the file.
+//! - If `watch` starts while the peers are already silent, it may leave its existing file unchanged
+//!   for the ten minutes. So if only one agent returns after a full stop, the file may list nothing
+//!   but dead addresses for that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

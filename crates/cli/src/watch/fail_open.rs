@@ -18,6 +18,10 @@
 //!
 //! In a partition, members fail one by one. So once most members are silent, those that failed
 //! within the last two detection times return to the file.
+//!
+//! A refused connection alone is no proof of a crash, because it may come from a firewall. If no
+//! member serves, the file lists the live members whose check fails, but never those that are
+//! draining or starting. `--allow-empty` and `--status` turn the default of failing open off.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -11,6 +11,10 @@
 //!   the command. While the command keeps failing, this takes up to 30 s.
 //! - If `--validate` fails with the new file in place, the old file returns, and `watch`
 //!   retries as after a failed command.
+//!
+//! A `watch` that has just started does not know the members of an existing file. It empties the
+//! file only if all members with the selected tags and zone are evicted or drained. An unchanged
+//! file is never rewritten.
 
 use std::mem::DropGuard;
 use std::path::{Path, PathBuf};

@@ -9,6 +9,22 @@
 //! A restarted agent does not list the members that failed or left before its start. If `watch`
 //! last saw such members as live or down, they get the status `forgotten`, and count as down.
 //! `watch` itself stores nothing, so it reports no removals after its own restart.
+//!
+//! The command's output goes to the log, with escape codes shown as text. After
+//! `--command-timeout`, or when `watch` stops, the command is killed with its descendants.
+//!
+//! Two processes of `watch` may reload one proxy at the same moment. That is safe with the reload
+//! commands of the manual's recipes. Serialize any other reload command with a shared lock: `--
+//! flock -o /run/haproxy.lock ./reload`.
+//!
+//! | the rules for | are in |
+//! |---|---|
+//! | when the command runs, and is retried | `schedule.rs` |
+//! | what the file gets and keeps, and how it is replaced | `file.rs`, `disk.rs` |
+//! | templates and quoting | `template.rs`, `filters.rs` |
+//! | valid addresses, and what counts as a change | `selection.rs` |
+//! | an agent that reaches no other host | `alone.rs` |
+//! | failing open, and restarts of most agents | `fail_open.rs`, `restarts.rs` |
 
 mod alone;
 mod disk;

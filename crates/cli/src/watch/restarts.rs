@@ -6,6 +6,10 @@
 //!
 //! The exception: while the local agent restarts, `watch` sees no leaves. So the members that served
 //! before, sessions included, count as restarting until the new process lists them as live or failed.
+//!
+//! The agent sets the tag when it gets SIGQUIT. Sessions announce no restart, and neither does an
+//! agent whose tags leave no room for 18 more bytes. The restarting members are kept only while
+//! they are over half of the selected members, and each for at most a minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,5 +1,9 @@
 //! When to handle the selection: at once after a single change, once for a burst of changes, and
 //! again after a failure.
+//!
+//! By default, a change within 1.7 s after a run waits until the selection has been stable for 850
+//! ms, but for at most 3.4 s. `--coalesce` sets the 850 ms, and the other two times scale with it.
+//! A failed command is retried after 1 s, doubling up to 30 s.
 
 use std::time::Duration;
 

@@ -8,6 +8,11 @@
 //! - A live member that stops matching the filter counts as leaving.
 //! - There is no `member-reap`.
 //! - `--format serf` cannot be combined with `--status` or `--template`.
+//!
+//! A member that restarts with other tags or another address causes `member-leave` and
+//! `member-join`. `headcount forget` causes no `member-leave` for a failed member. To clean up only
+//! after `forget`, run a second `watch` in the JSON format, with `--status down`. That `watch`
+//! lists a forgotten member under `removed`.
 
 use std::collections::BTreeMap;
 

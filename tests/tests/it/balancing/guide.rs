@@ -1,4 +1,4 @@
-//! The balancer of docs/balancing.md.
+//! The balancer of docs/watch.md.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ async fn a_request_times_out_while_no_member_serves() {
 #[test]
 fn every_documented_balancer_has_a_timeout() {
     let documents = [
-        (include_str!("../../../../docs/balancing.md"), 2),
+        (include_str!("../../../../docs/watch.md"), 1),
         (include_str!("../../../../crates/tower/src/lib.rs"), 1),
         (include_str!("../../../../crates/tower/src/tonic.rs"), 1),
     ];

@@ -1,4 +1,4 @@
-//! The gRPC channel of docs/balancing.md.
+//! The gRPC channel that the documentation of `ServingMembers::feed` describes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The recipes of `docs/embedding.md` and `docs/sharding.md`, through restarts and faults.
+//! The recipes of `docs/embedding.md` and of `Node::owns`, through restarts and faults.
 
 #![deny(unused_must_use)]
 

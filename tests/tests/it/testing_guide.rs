@@ -1,4 +1,4 @@
-//! The testing examples of `docs/embedding.md`, which are tests themselves.
+//! Examples of tests with an in-memory cluster. `docs/embedding.md` quotes the first one.
 
 #![deny(unused_must_use)]
 

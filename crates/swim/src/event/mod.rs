@@ -17,6 +17,14 @@ use crate::event::census::Census;
 use crate::member::{Member, Members};
 
 /// Something that has happened to the cluster or to this node. Events are reported in order.
+///
+/// `Failed`, `Left` and `Restarted` end all earlier conditions of a member, such as being suspected
+/// or unreachable. For example, if an unreachable member fails, no `Reachable` follows.
+///
+/// To keep a copy of the member list, take the members of each `Snapshot` or `Gap`, and store the
+/// [`Event::member`] of every event that has one. Handling only `Joined` would miss members,
+/// because a member's first event can be `Recovered` or `Restarted`. Drop a member on `Forgotten`
+/// or `Removed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {

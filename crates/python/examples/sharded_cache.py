@@ -5,7 +5,7 @@ python sharded_cache.py ZONE [SEED]
 Type `KEY VALUE` to write, `KEY` to read, or an empty line to count the keys of all members. Each value is kept in two
 zones, and is copied again when members come or go. The latest write wins, by the writers' clocks. While keys are being
 copied, a read can miss a value or return an older one. A copy that fails is not repeated: a real cache also needs the
-periodic repair that docs/sharding.md describes.
+periodic repair that crates/node/src/ownership/mod.rs describes.
 
 On several hosts, set HEADCOUNT_TICKET to a ticket whose seed is one DNS name that lists all instances, also those that
 are not ready. An instance that finds only itself there starts a cluster, and takes every key.

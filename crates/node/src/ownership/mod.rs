@@ -16,6 +16,38 @@
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! # Rules for replicas
+//! An [`OwnedMap`] moves its values by itself. If you keep copies on a key's replicas instead,
+//! these rules keep each key on them:
+//!
+//! - For each change from [`Node::watch_assignment`], copy each key to [`Change::new_replicas`], in
+//!   batches. Let a node serve only once its handler exists, or the first copies are lost.
+//! - Mark the last batch, and send it to every member. A member has its keys once it has the last
+//!   batch of all others. Until then, reads skip that member, and a rolling restart waits.
+//! - Copy each key to all its replicas periodically, and before a leave. A copy can fail, a writer
+//!   can use an outdated assignment, and an isolated node gets no change.
+//! - Give each value a version, so that a late copy does not replace a later write.
+//! - Do not select the members by [`Member::is_serving`]. It also checks whether this node can
+//!   reach the member, so nodes would disagree about the owners.
+//!
+//! This function writes a key to two replicas, and returns whether both have acknowledged it:
+//!
+//! ```
+//! use headcount::{Member, Node};
+//! use std::time::Duration;
+//!
+//! fn is_cache(member: &Member) -> bool {
+//!     member.tags().get("role").is_some_and(|role| role == "cache")
+//! }
+//!
+//! async fn put(node: &Node, key: &str, value: &str) -> bool {
+//!     let assignment = node.assignment(is_cache);
+//!     let (replicas, request) = (assignment.replicas(key, 2), format!("{key}={value}"));
+//!     let results = node.call_all(replicas, "put", request, Duration::from_secs(1)).await;
+//!     results.values().flatten().count() == 2
+//! }
+//! ```
 
 mod exchange;
 mod history;
@@ -385,6 +417,24 @@ impl Node {
     ///
     /// This is not a lock. While member lists differ, as in a partition with several members on
     /// each side, a key can have two owners.
+    ///
+    /// A service that prefers to go on [alone](crate::Doubt::Alone) can use this assignment
+    /// instead. A network partition then gives a key two owners:
+    ///
+    /// ```
+    /// use headcount::{Doubt, Member, Node, ownership::Assignment};
+    ///
+    /// fn go_on_alone(node: &Node, is_worker: fn(&Member) -> bool) -> Assignment {
+    ///     let is_this_node = |member: &Member| member.name().as_str() == node.name();
+    ///     match node.doubt() {
+    ///         None => node.assignment(is_worker),
+    ///         Some(Doubt::Alone { .. }) => {
+    ///             node.assignment(|member| is_worker(member) && is_this_node(member))
+    ///         }
+    ///         Some(_) => Assignment::default(),
+    ///     }
+    /// }
+    /// ```
     #[must_use]
     pub fn owns(&self, key: impl AsRef<[u8]>, select: impl Fn(&Member) -> bool) -> bool {
         let (reading, holders) = self.shared().key_holders();

@@ -1,4 +1,4 @@
-//! A node that has lost all its peers, and the two recipes of `docs/sharding.md` for it.
+//! A node that has lost all its peers, and its two choices: to stop, or to go on alone.
 
 use std::time::Duration;
 

@@ -42,7 +42,7 @@ pub(crate) enum Wrong {
     DoubtOfSurvivor,
     DoubtOfRestartedSurvivor,
 
-    // The limits of `docs/alone.md`.
+    // The limits of `crates/node/src/presence/doubt.rs`.
     /// "A side of a partition shrinks to one node."
     LastOfItsSide,
     /// "A firewall rejects packets", and the node has just restarted or rejoined.

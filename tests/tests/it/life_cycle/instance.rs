@@ -30,8 +30,8 @@ impl Example {
     pub(super) fn recipe(self) -> &'static str {
         match self {
             Example::Service => "crates/node/examples/service.rs",
-            Example::Workers => "docs/sharding.md",
-            Example::Rooms => "crates/node/examples/rooms.rs",
+            Example::Workers => "crates/node/examples/workers.rs",
+            Example::Rooms => "docs/sharding.md",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The limits that the guide to sharding states, with its figures.
+//! The limits that the documentation of jobs states, with its figures.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from support import GUIDE
+from support import GUIDE, README
 
 _HEADING_OR_BLOCK = re.compile(
     r"^#+ (?P<heading>[^\n]+)|(?P<excerpt>^<!-- excerpt of \S+ -->\n)?^ *```(?P<language>\w*)\n(?P<code>.*?)^ *```",
@@ -44,6 +44,10 @@ def on_page(page: Path) -> list[Snippet]:
 
 def in_guide(heading: str, position: int = 0) -> Snippet:
     return [snippet for snippet in on_page(GUIDE) if snippet.heading == heading][position]
+
+
+def in_readme(heading: str, position: int = 0) -> Snippet:
+    return [snippet for snippet in on_page(README) if snippet.heading == heading][position]
 
 
 def seeds_in_guide() -> list[str]:

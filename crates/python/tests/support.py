@@ -18,6 +18,7 @@ EXAMPLES = Path(__file__).parent.parent / "examples"
 # `check` runs a copy of the tests outside the checkout.
 REPOSITORY = Path(os.environ.get("HEADCOUNT_REPOSITORY") or Path(__file__).parents[3]).resolve()
 GUIDE = REPOSITORY / "docs/python.md"
+README = REPOSITORY / "crates/python/README.md"
 
 # Below the ports that the kernel hands out.
 _ports = (21000 + number % 1000 for number in itertools.count(os.getpid() * 50))

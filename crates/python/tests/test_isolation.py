@@ -1,4 +1,4 @@
-"""The recipes of docs/python.md for a node that does not know its cluster."""
+"""The recipes of the package's README for a node that does not know its cluster."""
 
 import socket
 import threading
@@ -7,10 +7,10 @@ import pytest
 
 import headcount
 from headcount.testing import Cluster
-from snippets import in_guide
+from snippets import in_readme
 
 RECIPES = {"headcount": headcount}
-exec(in_guide("When all other hosts die").code, RECIPES)
+exec(in_readme("When all other hosts die").code, RECIPES)
 
 
 def answers(node):

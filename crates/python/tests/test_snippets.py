@@ -17,8 +17,8 @@ import pytest
 
 import headcount
 from headcount.testing import Cluster
-from snippets import Snippet, in_guide, on_page, seeds_in_guide
-from support import EXAMPLES, GUIDE, REPOSITORY, free_address, http, until, until_blocking
+from snippets import Snippet, in_guide, in_readme, on_page, seeds_in_guide
+from support import EXAMPLES, GUIDE, README, REPOSITORY, free_address, http, until, until_blocking
 
 MODULES = {module.__name__: module for module in (asyncio, contextlib, headcount, json, logging, os, signal, socket)}
 NEEDS_A_TEST = re.compile(
@@ -75,11 +75,12 @@ def test_recipes_for_several_hosts_use_a_dns_seed_and_can_start_a_cluster() -> N
     """life_cycle.py shows what happens otherwise, but takes minutes."""
     (seed,) = seeds_in_guide()
     assert seed[0].isalpha()
-    recipes = [snippet.code for snippet in on_page(GUIDE)] + [path.read_text() for path in EXAMPLES.glob("*.py")]
+    recipes = [snippet.code for snippet in on_page(GUIDE) + on_page(README)]
+    recipes += [path.read_text() for path in EXAMPLES.glob("*.py")]
     assert [code for code in recipes if "ticket=" in code and "bootstrap_expect=1" not in code] == []
 
 
-@runs(guide=in_guide("Python"), readme=on_page(REPOSITORY / "crates/python/README.md")[0])
+@runs(guide=in_guide("Python"), readme=on_page(README)[0])
 def test_the_first_program_prints_its_peers(python: Any, guide: Snippet, readme: Snippet) -> None:
     seed = free_address()
     with headcount.blocking.Node(cluster="demo", name="first", bind=seed):
@@ -124,7 +125,7 @@ async def test_the_event_loop_sees_every_end_of_a_process_and_of_a_doubt(spawn: 
         await cluster.until(lambda: "resume" in said)
 
 
-@runs(restart=in_guide("Key-value store, messages and calls", 1))
+@runs(restart=in_readme("Saved maps"))
 async def test_a_default_does_not_replace_the_value_of_the_cluster(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restart: Snippet
 ) -> None:
@@ -138,7 +139,7 @@ async def test_a_default_does_not_replace_the_value_of_the_cluster(
             assert names["node"].store.map("flags")["dark"] == b"on"
 
 
-@runs(calls=in_guide("Key-value store, messages and calls"), keys=in_guide("Sharding keys"))
+@runs(calls=in_guide("Key-value store, messages and calls"), keys=in_readme("Replicated keys"))
 async def test_the_short_snippets_work(calls: Snippet, keys: Snippet) -> None:
     async with Cluster(2, tags={"role": "cache"}) as cluster:
         await calls.run(node=cluster["n0"])
@@ -146,7 +147,7 @@ async def test_the_short_snippets_work(calls: Snippet, keys: Snippet) -> None:
         assert sorted([(await keys.run(node=node))["is_mine"] for node in cluster]) == [False, True]
 
 
-@runs(hand_over=in_guide("Sharding keys", 1))
+@runs(hand_over=in_readme("Replicated keys", 1))
 async def test_the_hand_over_loses_no_key_to_a_slow_start(
     monkeypatch: pytest.MonkeyPatch, spawn: Spawn, hand_over: Snippet
 ) -> None:

@@ -17,7 +17,7 @@ pub type Met = BTreeMap<&'static str, BTreeMap<&'static str, u64>>;
 pub struct Check {
     /// Name of the check.
     pub name: String,
-    /// Whether it passed. A skipped check does not fail a run.
+    /// Whether it passed. A skipped check does not fail a run. Its `pass` is true.
     pub pass: bool,
     /// Whether the run gave the check nothing to measure. `detail` then says why.
     pub skipped: bool,

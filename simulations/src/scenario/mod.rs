@@ -319,6 +319,7 @@ impl Default for NetworkSettings {
 #[serde(default, deny_unknown_fields)]
 pub struct Start {
     /// Time between the starts of two nodes. Default 0: all start at once.
+    /// A time above 0 cannot be combined with `known`.
     #[serde(with = "duration")]
     pub interval: Duration,
     /// This many of the first nodes are the seeds of all. Default 1.

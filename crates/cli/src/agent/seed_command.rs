@@ -1,4 +1,6 @@
 //! `--seed-command`: a shell command that prints seeds.
+//!
+//! If a successful command has started a daemon, the agent leaves that daemon running.
 
 use std::io;
 use std::mem::DropGuard;

@@ -1,4 +1,7 @@
 //! `headcount sim run`: one scenario, one seed.
+//!
+//! In a table of views, nodes with equal views share a row, and members that every row sees alike
+//! share a column. As text, the full metrics come last, under the heading `metrics:`.
 
 use std::time::{Duration, Instant};
 

@@ -95,8 +95,8 @@ pub enum ExtraFaultKind {
     PortMapping,
     /// Datagrams and streams leave from a second address of the host. Both arrive there too.
     SecondAddress,
-    /// Everything that the nodes receive comes from the loopback address of a proxy. Datagrams to
-    /// that address arrive, as with `--tcp-only`, and new streams to it are lost.
+    /// Everything that the nodes receive comes from a proxy at 127.0.0.6. Datagrams to that address
+    /// arrive, as with `--tcp-only`, and new streams to it are lost.
     Sidecar,
     /// The hosts get new addresses while their processes run. Nothing answers at the old ones.
     /// Each process notices within 5 s and advertises its new address. Takes no `until`.

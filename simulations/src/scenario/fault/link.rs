@@ -10,6 +10,8 @@ use crate::scenario::write::is_default;
 use crate::util::duration;
 
 /// The network splits into sides. Nodes that no side names are one more side.
+///
+/// A file may write `nodes` for one side, instead of `sides`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionFault {

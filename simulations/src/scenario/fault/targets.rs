@@ -28,6 +28,9 @@ pub(super) fn owned(labels: &[&str]) -> Vec<String> {
 }
 
 /// The direction of a link fault, seen from the affected nodes.
+///
+/// A file writes `direction` as `in`, `out` or `both`, which is the default. The faults `loss`,
+/// `duplicate`, `corrupt`, `gilbert`, `reorder`, `latency`, `mtu`, `block` and `streams` take it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {

@@ -74,7 +74,11 @@ impl Permit {
     }
 
     pub(in crate::ownership) fn is_assigned(&self, key: impl Into<KeyHash>) -> bool {
-        self.assignee(key) == Some(self.own)
+        // Most keys are another member's, and the first few scores show that.
+        let score = scores_of(key.into());
+        let own = score(self.own);
+        self.assignment.members.iter().all(|(id, _)| score(*id) <= own)
+            && self.assignment.has(self.own)
     }
 
     pub(in crate::ownership) fn owns(&self, key: &str) -> bool {

@@ -56,7 +56,7 @@ def build_previous_worker() -> Path:
     archive = subprocess.run(["git", "archive", commit], cwd=REPOSITORY, check=True, stdout=subprocess.PIPE).stdout
     subprocess.run(["tar", "--extract"], cwd=source, input=archive, check=True)
     shutil.copytree(REPOSITORY / PACKAGE, source / PACKAGE, ignore=shutil.ignore_patterns("target"), dirs_exist_ok=True)
-    return build(source / PACKAGE, source / "target", "--bin=worker") / "worker"
+    return build(source / PACKAGE, source / "target", "--quiet", "--bin=worker") / "worker"
 
 
 def isolate(args: argparse.Namespace) -> None:

@@ -1,5 +1,5 @@
 //! A member that runs its share of some idle jobs. For each line on its standard input, it prints
-//! the members that take keys, its running jobs, and the connections that it has opened.
+//! the numbers of the members that take keys, and of its running jobs.
 //!
 //! The driver also builds this program with the previous release.
 
@@ -26,7 +26,7 @@ async fn main() -> Result<()> {
 
     while next_command().await?.is_some() {
         let owners = node.assignment(|_| true).members().len();
-        println!("{owners} {} {}", jobs.running().len(), node.stats().sockets.streams_opened);
+        println!("{owners} {}", jobs.running().len());
     }
     Ok(())
 }

@@ -45,7 +45,9 @@ class Cluster:
     def start(self) -> str:
         before = connections()
         seconds = self.add(MEMBERS)
-        return f"{figure(seconds)} s; {figure(cpu_s(self.workers))} s of CPU; {figure(connections() - before)} connections"
+        return (
+            f"{figure(seconds)} s; {figure(cpu_s(self.workers))} s of CPU; {figure(connections() - before)} connections"
+        )
 
     def join(self, idle_share: float) -> str:
         before, before_s, began = connections(), cpu_s(self.workers), time.monotonic()

@@ -118,10 +118,11 @@ impl Node {
     ///
     /// The limits on calls in flight are those of a process that may open 1,024 files. Each further
     /// 1,024 add as many again, up to five times the numbers. That applies to requests of up to
-    /// 8 KiB, and at most as far as both members have the files. A caller asks for the peer's limit
+    /// 8 KiB. A caller uses the larger limits at most as far as its peer has them too, which it asks
     /// when its first call has to wait. A node with a custom transport keeps the numbers of the table.
     ///
-    /// A larger request counts as one call for each 256 KiB, which gives the limit in bytes.
+    /// A larger request keeps the limits of the table, and counts as one call for each 256 KiB. That
+    /// gives the limit in bytes.
     /// Answers take no slots. The limits for one service and one peer shrink as the node fills up,
     /// so that a stuck handler or a dead member cannot take all slots. Calls made by a handler have
     /// slots of their own: see [`CallScope`].

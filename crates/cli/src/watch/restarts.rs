@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::recent::find;
 use super::selection::Selector;
-use crate::assessment::State;
+use crate::assessment::{Absence, State, absent_for};
 use crate::filter::is_serving;
 
 /// An agent that is away for longer may not return.
@@ -63,6 +63,13 @@ impl Restarts {
                 self.members.extend(unseen);
             }
         }
+
+        // Without a peer, the new process cannot have heard of a leave, so an operator has removed these.
+        let removed =
+            absent_for(&[Absence::Removed], &view.absent_peers).filter(|_| view.live <= 1);
+        let removed = BTreeSet::from_iter(removed);
+        self.members
+            .retain(|name, (before, _)| !(State::of(before).is_live() && removed.contains(name)));
 
         self.members.retain(|name, (before, until)| {
             let is_restarting = |member: &MemberView| match member.generation > before.generation {

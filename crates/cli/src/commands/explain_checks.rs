@@ -75,7 +75,7 @@ fn drain(view: &ChecksView) -> Option<String> {
     match view.requested.as_str() {
         _ if view.persistent_drain => Some(format!("drained {until}, also after a restart")),
         "serving" => None,
-        "draining" => Some(format!("drained {until}, or until its agent is stopped")),
+        "draining" => Some(format!("drained {until}, or until its agent stops or restarts")),
         other => Some(format!("set to {other} by PUT /v1/serving on its host")),
     }
 }

@@ -6,4 +6,5 @@
 
 mod ageing;
 mod churn;
+mod idle;
 mod store;

@@ -201,6 +201,7 @@ impl Exchange {
                 biased;
                 Some(ended) = calls.join_next() => ended.ok(),
                 () = wait(&self.requester, changed, due.map(|at| at.since(self.shared.now()))) => None,
+                () = self.keep_checking(&holdings) => None,
             };
             let Some(((peer, number, result), holdings)) = ended.zip(holdings.upgrade()) else {
                 continue;
@@ -220,6 +221,14 @@ impl Exchange {
                 _ => hear(Outcome::Failed),
             }
             self.changed.notify_waiters();
+        }
+    }
+
+    /// Notices what only time changes, such as the stall of the driver. A check that finds nothing wakes no
+    /// other task. Returns once the holder has ended.
+    async fn keep_checking(&self, holdings: &Weak<dyn Holdings>) {
+        while let Some(time) = holdings.upgrade().and_then(|it| it.holder().check()) {
+            self.requester.sleep(time).await;
         }
     }
 

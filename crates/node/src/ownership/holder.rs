@@ -92,6 +92,14 @@ impl Holder {
         Arc::clone(&state.history)
     }
 
+    /// Follows the node, and returns how long only an event can change anything. `None` once the holder
+    /// has ended.
+    pub(super) fn check(&self) -> Option<Duration> {
+        let state = &mut *lock(&self.state);
+        self.follow(state);
+        (!state.history.has_ended).then(|| state.changes.check_at().since(self.shared.now()))
+    }
+
     /// What the last reading has found. It may be a moment old, so it allows no use of a value.
     pub(super) fn last_read(&self) -> Arc<History> {
         Arc::clone(&lock(&self.state).history)

@@ -102,12 +102,23 @@ async fn the_create_of_a_current_node_wins_against_a_deletion_that_is_on_its_way
     hosts.assert_all_have("k=default").await;
 }
 
-#[test]
-fn a_disk_that_hangs_is_a_problem_and_the_peer_suffices_until_it_answers() {
+fn has_disk_problem(hosts: &Hosts) -> bool {
+    hosts.cluster.node("a").problems().iter().any(|it| it.kind == "state_file")
+}
+
+async fn write_within(hosts: &Hosts, seconds: u32) -> Result<(), DeliveryError> {
+    hosts.map("a").put("p", "1").unwrap();
+    hosts.map("a").delivered(SECOND * seconds).await
+}
+
+/// Runs `check` on two hosts with a saved entry, while their disk hangs.
+fn while_the_disk_hangs(check: impl AsyncFnOnce(&Hosts)) {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().start_paused(true).max_blocking_threads(1).build().unwrap();
     runtime.block_on(async {
         let hosts = Hosts::new(&["a", "b"]).await;
+        hosts.write("a", "old=1").await;
+        sleep(SETTLE).await;
         // All file operations wait for this thread, which also keeps the clock from advancing by itself.
         let (release, released) = std::sync::mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || released.recv());
@@ -116,19 +127,35 @@ fn a_disk_that_hangs_is_a_problem_and_the_peer_suffices_until_it_answers() {
                 tokio::time::advance(SECOND / 200).await;
             }
         });
-        let write = async || {
-            hosts.map("a").put("p", "1").unwrap();
-            hosts.map("a").delivered(SECOND * 3).await
-        };
-        let has_problem =
-            || hosts.cluster.node("a").problems().iter().any(|it| it.kind == "state_file");
-        assert_eq!((write().await, has_problem()), (Err(DeliveryError::TimedOut), false));
-        sleep(SECOND * 8).await;
-        assert_eq!((write().await, has_problem()), (Ok(()), true));
+        check(&hosts).await;
 
         clock.abort();
         drop(release);
         sleep(SECOND).await;
-        assert!(!has_problem());
+        assert!(!has_disk_problem(&hosts));
+    });
+}
+
+#[test]
+fn a_disk_that_hangs_is_a_problem_and_the_peer_suffices_until_it_answers() {
+    while_the_disk_hangs(async |hosts| {
+        let mut results = Vec::new();
+        // The second writer is waiting when the save counts as failed.
+        for seconds in [3, 8, 1] {
+            results.push((write_within(hosts, seconds).await, has_disk_problem(hosts)));
+        }
+        assert_eq!(
+            results,
+            [(Err(DeliveryError::TimedOut), false), (Ok(()), true), (Ok(()), true)]
+        );
+    });
+}
+
+#[test]
+fn a_disk_that_hangs_outside_a_save_delays_no_later_write() {
+    while_the_disk_hangs(async |hosts| {
+        // An idle node looks at its file every 10 s.
+        sleep(SECOND * 21).await;
+        assert_eq!((write_within(hosts, 1).await, has_disk_problem(hosts)), (Ok(()), true));
     });
 }

@@ -82,7 +82,8 @@ impl StateFile {
         match serde_json::from_slice::<Saved>(&text) {
             Ok(Saved { cluster, name, .. }) if cluster != fresh.cluster => Err(problem(format!(
                 "belongs to the member {name} of the cluster {cluster}; give each node its own file, or \
-                 delete this one if the cluster has a new name (with Compose: `docker compose down`)"
+                 delete this one if the cluster has a new name (with Compose: `docker compose down`); saved maps \
+                 stay with the old name, so export them first"
             ))),
             Ok(Saved { name, .. }) if name != fresh.name && is_in_use => Err(problem(format!(
                 "belongs to the member {name}, which is running; give each node its own file"

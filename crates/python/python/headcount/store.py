@@ -138,6 +138,7 @@ class AsyncSharedMap(SharedMap):
         """Wait until this node's earlier writes to shared maps can survive its crash.
 
         That is when another host has them or, on the only host of a cluster, when they are saved beside `state_file`.
+        A node that saves its maps also waits for its own file, unless saving fails.
         Raises `DeliveryError` after the timeout, or at once if the node has neither.
         """
         await result(self._native.delivered(timeout))

@@ -247,3 +247,26 @@ async fn a_peer_that_drains_again_and_again_behind_a_cut_link_does_not_extend_th
     }
     assert!(!service.jobs["d"].running().is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_runner_waits_for_no_peer() {
+    let service = Service::start(1, &THREE, Mode::Plain).await;
+    service.jobs["a"].stop(SECOND).await;
+    service.cluster.cut(["a"], ["b"]);
+    service.cluster.node("b").set_serving(Serving::Draining).await.unwrap();
+    sleep(10 * SECOND).await;
+    let problems = service.cluster.node("a").problems();
+    assert!(problems.iter().all(|it| it.kind != "keys_waiting"), "{problems:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_runner_with_a_quorum_does_not_wait_for_the_lease_of_an_old_failure() {
+    let mut service = Service::start(1, &THREE, Mode::Voters).await;
+    service.kill_host("c").await;
+    sleep(30 * SECOND).await;
+    service.jobs["a"].stop(SECOND).await;
+    let changes = service.cluster.node("a").watch_ownership(is_worker).require_quorum();
+    let jobs = changes.spawn_jobs(keys(KEYS), |_| pending::<Outcome>());
+    sleep(SECOND).await;
+    assert_eq!(jobs.running().len() + service.jobs["b"].running().len(), KEYS);
+}

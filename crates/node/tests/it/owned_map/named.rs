@@ -199,6 +199,26 @@ async fn hidden_values_are_outdated_if_a_peer_ends_before_it_replies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn hidden_values_resume_if_a_peer_ends_after_it_has_replied() {
+    let cluster = settled(4).await;
+    let [(map, _), _others @ ..] =
+        ["n0", "n1", "n2", "n3"].map(|name| named::<u64>(cluster.node(name)));
+    let key = key_of(&map, "n0");
+    get(&map, &key, 1).await.unwrap();
+    cluster.cut(["n0"], ["n1", "n2", "n3"]);
+    cluster.until(|| map.owner("").is_none()).await;
+    cluster.heal();
+    // This peer keeps the values hidden.
+    cluster.cut(["n0"], ["n3"]);
+    cluster.until(|| map.owner("").is_some()).await;
+    sleep(SECOND).await;
+    cluster.node("n2").leave(SECOND * 3).await;
+    cluster.heal();
+    sleep(SECOND * 20).await;
+    assert_eq!(get(&map, &key, 2).await.as_deref(), Ok(&1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_giver_gives_up_before_an_owner_behind_a_cut_link_goes_on() {
     let mut cluster = settled(2).await;
     let [(first, outdated), (second, _)] =

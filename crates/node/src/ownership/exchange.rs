@@ -195,7 +195,7 @@ impl Exchange {
                 let message =
                     format!("its sharded keys wait for {peer}, which is live but does not answer");
                 ProblemKind::KeysWaiting
-                    .public(message, "check that the two reach each other over TCP")
+                    .public(message, "check that the two reach each other over TCP, and that nothing blocks that member's runtime")
             }));
             let ended = tokio::select! {
                 biased;

@@ -3,7 +3,7 @@
 
 mod backup;
 mod export;
-mod import;
+pub(crate) mod import;
 mod progress;
 mod scope;
 

@@ -13,7 +13,7 @@ use headcount::store::Limits;
 use serde::Deserialize;
 
 use super::text::Text;
-use crate::api::state::{BatchOutcome, KeyValue};
+use crate::api::state::KeyValue;
 use crate::client::list::{self, Sink};
 use crate::commands::state::backup::{self, EXPECTED_FILE};
 use crate::commands::state::progress::Progress;
@@ -80,13 +80,13 @@ impl Input {
         Err(Failure::input(name, problem))
     }
 
-    /// Reads all entries, and checks them against the clock of the `target` and the limits.
-    pub(super) fn read(self, target: &BatchOutcome) -> Result<Contents, Failure> {
+    /// Reads all entries, and checks them against the limits, and the clock and the room of the target.
+    pub(super) fn read(self, unix_ms: u64, room_bytes: usize) -> Result<Contents, Failure> {
         let Input { name, map, text } = self;
         let mut reader = Reader {
             contents: Contents::default(),
-            unix_ms: target.unix_ms,
-            room_bytes: target.room_bytes,
+            unix_ms,
+            room_bytes,
             text_bytes: Arc::clone(&text.get_ref().entry_bytes),
             progress: Progress::start(),
         };
@@ -108,6 +108,17 @@ impl Input {
         }
         Ok(contents)
     }
+}
+
+/// For the fuzz target: reads a backup as an import at the time `unix_ms` does, and writes its entries as an
+/// export does. `None` if the file is refused.
+pub fn copy_backup(path: &Path, unix_ms: u64) -> Option<Vec<u8>> {
+    let contents = Input::open(None, path, None).ok()?.read(unix_ms, 0).ok()?;
+    let mut copy = Vec::new();
+    let mut writer = backup::Writer::new(&mut copy);
+    contents.entries.iter().try_for_each(|entry| writer.push(&entry.into())).ok()?;
+    writer.finish().ok()?;
+    Some(copy)
 }
 
 /// Skips blanks, and returns the next byte without taking it.

@@ -20,6 +20,7 @@ use futures_util::{StreamExt, stream};
 use headcount::internal::SharedEntry;
 use headcount::internal::operation::MapId;
 
+pub use self::file::copy_backup;
 use self::file::{Input, size};
 use self::plan::Plan;
 use super::Scope;
@@ -78,7 +79,7 @@ pub(super) async fn run(Args { source, scope, replace, file }: Args) -> Result<(
     let target =
         Target { source: &source, map: scope.map().filter(|_| !replace), process: OnceLock::new() };
     let first = target.send(&[]).await?;
-    let contents = input.read(&first)?;
+    let contents = input.read(first.unix_ms, first.room_bytes)?;
     let expired = contents.expired;
     // With less room, the order of the writes matters. A node takes few commands at a time.
     let is_concurrent = contents.bytes <= first.room_bytes && matches!(source, Source::Agent(_));

@@ -107,14 +107,19 @@ fn has_disk_problem(hosts: &Hosts) -> bool {
 }
 
 async fn write_within(hosts: &Hosts, seconds: u32) -> Result<(), DeliveryError> {
-    hosts.map("a").put("p", "1").unwrap();
+    hosts.map("a").put("p", "1").expect("it fits");
     hosts.map("a").delivered(SECOND * seconds).await
 }
 
 /// Runs `check` on two hosts with a saved entry, while their disk hangs.
 fn while_the_disk_hangs(check: impl AsyncFnOnce(&Hosts)) {
     let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_time().start_paused(true).max_blocking_threads(1).build().unwrap();
+    let runtime = builder
+        .enable_time()
+        .start_paused(true)
+        .max_blocking_threads(1)
+        .build()
+        .expect("a runtime");
     runtime.block_on(async {
         let hosts = Hosts::new(&["a", "b"]).await;
         hosts.write("a", "old=1").await;

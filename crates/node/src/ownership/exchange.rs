@@ -224,7 +224,7 @@ impl Exchange {
         }
     }
 
-    /// Notices what only time changes, such as the stall of the driver. A check that finds nothing wakes no
+    /// Notices changes that cause no event, such as a stall of the driver. A check that finds nothing wakes no
     /// other task. Returns once the holder has ended.
     async fn keep_checking(&self, holdings: &Weak<dyn Holdings>) {
         while let Some(time) = holdings.upgrade().and_then(|it| it.holder().check()) {

@@ -92,8 +92,8 @@ impl Holder {
         Arc::clone(&state.history)
     }
 
-    /// Follows the node, and returns how long only an event can change anything. `None` once the holder
-    /// has ended.
+    /// Follows the node, and returns the time until the next check is due. `None` once the holder has
+    /// ended.
     pub(super) fn check(&self) -> Option<Duration> {
         let state = &mut *lock(&self.state);
         self.follow(state);

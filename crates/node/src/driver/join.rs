@@ -151,7 +151,10 @@ impl<T: Transport> Driver<T> {
             // A node that is itself a session counts, together with its agent.
             SeenMembers::Live(live.min(self.engine.independent_live_len().max(2)))
         };
-        self.presence.sees_members(now, seen, self.join_attempts.awaits_table());
+        // A seed names itself before it sends its table, and so does a peer that finds this node.
+        let lacks_table =
+            || self.join_attempts.awaits_table() || !self.engine.has_view_of_other_host();
+        self.presence.sees_members(now, seen, !self.presence.has_joined() && lacks_table());
 
         let counted = match seen {
             SeenMembers::Alone => live.min(1),

@@ -66,6 +66,12 @@ impl Engine {
         self.shared.heartbeats.iter()
     }
 
+    /// Whether the latest heartbeat of a member on another host shows this node's live members.
+    pub fn has_view_of_other_host(&self) -> bool {
+        let view = self.shared.table.summary().view_id as u32;
+        self.contacts().any(|(id, heard)| heard.view == view && self.is_on_other_host(id))
+    }
+
     /// How many of the peers heard within the last ten periods have the same view as this node.
     pub fn agreement(&self, now: Time) -> Agreement {
         self.view.agreement.count(&self.shared, now)

@@ -10,6 +10,7 @@ use headcount_store::{HandOver, Item, Message, Span, Update};
 use tokio::time::{Instant, sleep};
 
 use crate::store::ASK_INTERVAL;
+use crate::store::compare::FIRST_SYMBOLS;
 use crate::store::replica::Replica;
 use crate::transport::meter::Meter;
 
@@ -27,20 +28,30 @@ pub(super) enum Purpose {
     Write,
     /// The first step of a leave, which is too brief for small pages.
     Flush,
-    /// The last step of a leave, on a slow link, or a transfer to the next owner of sharded keys.
+    /// The last step of a leave, on a slow link.
     LongHandOver,
+    /// The peer is about to take sharded keys. It usually has all entries but the last few.
+    NextOwner,
 }
 
 impl Purpose {
-    /// For more entries, a transfer begins with the sketch. That has the size of about 700 digests, but
-    /// costs a round trip, and a writer's entries are usually new to the peer.
-    fn listed_max(self) -> usize {
-        if self == Purpose::Write { 2_048 } else { 700 }
+    /// The symbols of each sketch, with the number of entries up to which a list of their digests is
+    /// cheaper. The full sketch has the size of about 700 digests, but costs a round trip, and a writer's
+    /// entries are usually new to the peer.
+    fn sketches(self) -> &'static [(usize, usize)] {
+        match self {
+            Purpose::Write => &[(usize::MAX, 2_048)],
+            Purpose::Flush | Purpose::LongHandOver => &[(usize::MAX, 700)],
+            Purpose::NextOwner => &[(FIRST_SYMBOLS, FIRST_SYMBOLS), (usize::MAX, 700)],
+        }
     }
 
     /// A page that is under way at the deadline is lost.
     fn first_page_bytes(self) -> usize {
-        if self == Purpose::LongHandOver { 64 << 10 } else { usize::MAX }
+        match self {
+            Purpose::Write | Purpose::Flush => usize::MAX,
+            Purpose::LongHandOver | Purpose::NextOwner => 64 << 10,
+        }
     }
 }
 
@@ -70,10 +81,13 @@ impl Transfer {
 
     /// `None` if the peer does not reply, or has died or left first.
     pub(super) async fn run(mut self, mut entries: HandOver) -> Option<Receipt> {
-        if entries.unlisted_len() > self.purpose.listed_max() {
-            let comparison = self.replica.lock().comparison();
-            let reply = self.send(comparison).await?;
-            entries.skip_equal(&mut self.replica.lock(), &reply);
+        for &(symbols, listed_max) in self.purpose.sketches() {
+            if entries.unlisted_len() > listed_max {
+                let mut comparison = self.replica.lock().comparison();
+                comparison.symbols.truncate(symbols);
+                let reply = self.send(comparison).await?;
+                entries.skip_equal(&mut self.replica.lock(), &reply);
+            }
         }
 
         let (mut page_bytes, mut reply_to_list) = (self.purpose.first_page_bytes(), None);

@@ -1,7 +1,9 @@
 //! Large transfers over a link of 512 kbit/s, which carries a megabyte in 16 s.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
+use headcount::ownership::Job;
 use headcount::store::{Batch, Published};
 use headcount::testing::Cluster;
 use headcount::{Node, Serving};
@@ -208,4 +210,27 @@ async fn agents_that_stop_together_hand_over_to_the_one_that_stays() {
     };
     assert_eq!(tokio::join!(stop(&nodes[0]), stop(&nodes[1])), (true, true));
     assert_eq!(entries(&nodes[2]), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_jobs_of_a_drained_member_do_not_wait_for_writes_that_have_spread() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(9).await;
+    let keys = Vec::from_iter((0..40).map(|key| key.to_string()));
+    let work = async |job: Job| {
+        job.stopping().await;
+        Ok::<_, Infallible>(())
+    };
+    let runners = nodes.iter().map(|node| node.watch_ownership(|_| true).spawn_jobs(&keys, work));
+    let runners = Vec::from_iter(runners);
+    sleep(secs(5)).await;
+    let map = nodes[8].store().map("map", None);
+    (0..3_000).for_each(|key| map.put(format!("k{key}"), "value").unwrap());
+    sleep(secs(30)).await;
+    slow_down(&network, 8);
+
+    assert!(!runners[8].running().is_empty());
+    nodes[8].set_serving(Serving::Draining).await.unwrap();
+    sleep(secs(1)).await;
+    assert_eq!(runners[..8].iter().map(|jobs| jobs.running().len()).sum::<usize>(), keys.len());
 }

@@ -81,13 +81,20 @@ pub(super) trait Holdings: Any + Send + Sync {
     }
 }
 
+/// A peer that holds keys too.
+struct Partner {
+    instance: Instance,
+    /// The last write to a shared map that it has. A delivery holds the lock, so that the leave and the
+    /// questions of several groups send no write twice.
+    through: Arc<tokio::sync::Mutex<u64>>,
+}
+
 /// Does not keep the node running.
 pub(super) struct Exchange {
     holdings: Mutex<Vec<(Group, Weak<dyn Holdings>)>>,
     has_had_holdings: AtomicBool,
     changed: Arc<Notify>,
-    /// The peers that hold keys too, each with the last write to a shared map that it has.
-    partners: Mutex<BTreeMap<MemberId, (Instance, u64)>>,
+    partners: Mutex<BTreeMap<MemberId, Partner>>,
     shared: Arc<Shared>,
     requester: Arc<Requester>,
     store: Store,
@@ -297,36 +304,34 @@ impl Exchange {
         let members = self.shared.members();
         let Some(instance) = members.shared(peer).map(|it| it.life().instance) else { return };
         let mut partners = lock(&self.partners);
-        if partners.get(&peer).is_none_or(|(known, _)| *known != instance) {
+        if partners.get(&peer).is_none_or(|known| known.instance != instance) {
             if partners.len() >= members.len() {
                 partners.retain(|id, _| members.shared(*id).is_some());
             }
-            partners.insert(peer, (instance, 0));
+            partners.insert(peer, Partner { instance, through: Arc::default() });
         }
     }
 
     /// Gives a partner the writes to shared maps that it may lack.
     async fn deliver_writes(&self, peer: MemberId, time: Duration) {
-        let known = lock(&self.partners).get(&peer).copied();
-        let Some((instance, through)) = known.filter(|_| self.has_had_holdings()) else { return };
-        let Ok(Some(change)) = timeout(time, self.store.deliver_to(peer, through)).await else {
-            if let Some(peer) = self.shared.members().shared(peer).filter(|it| takes_keys(it)) {
-                // Not a `Problem`: the writes still spread.
-                tracing::event!(
-                    parent: &self.span,
-                    Level::WARN,
-                    member = %peer.name(),
-                    "{} may take keys before it has this node's last writes to shared maps",
-                    peer.name()
-                );
-            }
-            return;
+        let through = lock(&self.partners).get(&peer).map(|it| Arc::clone(&it.through));
+        let Some(through) = through.filter(|_| self.has_had_holdings()) else { return };
+        let delivery = async {
+            let mut through = through.lock().await;
+            self.store.deliver_to(peer, *through).await.map(|change| *through = change)
         };
-        lock(&self.partners).entry(peer).and_modify(|known| {
-            if known.0 == instance {
-                known.1 = known.1.max(change);
-            }
-        });
+        if timeout(time, delivery).await != Ok(Some(()))
+            && let Some(peer) = self.shared.members().shared(peer).filter(|it| takes_keys(it))
+        {
+            // Not a `Problem`: the writes still spread.
+            tracing::event!(
+                parent: &self.span,
+                Level::WARN,
+                member = %peer.name(),
+                "{} may take keys before it has this node's last writes to shared maps",
+                peer.name()
+            );
+        }
     }
 }
 

@@ -108,6 +108,24 @@ async fn the_next_owner_has_the_last_writes_of_a_job() {
     assert!(ends.len() > 3 * KEYS && ends.iter().all(|(_, is_right)| *is_right), "{ends:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_second_drain_does_not_wait_for_the_writes_of_the_first() {
+    let service = Service::start(1, &["a", "b"], Mode::Plain).await;
+    let node = service.cluster.node("a");
+    node.store().map("positions", None).put("key", "1").unwrap();
+    service.cluster.delay(SECOND / 10, ["a"], ["b"]);
+    let mut waits = Vec::new();
+    for _ in 0..2 {
+        sleep(CALM).await;
+        let began = Instant::now();
+        node.set_serving(Serving::Draining).await.unwrap();
+        service.cluster.until(|| service.jobs["b"].running().len() == KEYS).await;
+        waits.push(began.elapsed());
+        node.set_serving(Serving::Serving).await.unwrap();
+    }
+    assert!(waits[1] + SECOND / 10 <= waits[0], "{waits:?}");
+}
+
 /// The time from a drain of `a` until `b` runs a job that never returns by itself.
 async fn time_of_move(on_start: fn(&Job), deadline: Option<Duration>) -> Duration {
     let mut cluster = Cluster::new(0);

@@ -24,9 +24,14 @@ async fn start(name: &str, socket: Memory, seed: Option<&Node>) -> Node {
 
 /// Gossips the record of the member `old`, which never answers, to `node`.
 async fn announce(socket: &mut Memory, protocol: ProtocolRange, node: &Node) {
+    gossip(socket, protocol, Status::Alive, node);
+    sleep(Duration::from_secs(1)).await;
+}
+
+fn gossip(socket: &mut Memory, protocol: ProtocolRange, status: Status, node: &Node) {
     let name = Name::new("old").expect("a name");
     let life = Life { generation: 1, instance: Instance::from_u64(1).expect("not zero") };
-    let claim = Claim { id: name.id(), version: Version::new(life, 0, Status::Alive), over: None };
+    let claim = Claim { id: name.id(), version: Version::new(life, 0, status), over: None };
     let heartbeat = Heartbeat::new(Target::of(name.id(), life));
     let attributes = Attributes::new(name, socket.local(), life, protocol).with_digest();
 
@@ -36,7 +41,6 @@ async fn announce(socket: &mut Memory, protocol: ProtocolRange, node: &Node) {
         datagram.push(&Update { attributes: Some(Arc::new(attributes)), ..Update::claim(claim) })
     );
     socket.send(node.address(), &datagram.finish()).expect("sent");
-    sleep(Duration::from_secs(1)).await;
 }
 
 fn problem(node: &Node) -> Option<Problem> {
@@ -118,4 +122,23 @@ async fn no_job_or_value_waits_for_a_member_that_does_not_ask_for_keys() {
     // That member does not tell whether it has held the keys during a doubt.
     sleep(Duration::from_secs(5)).await;
     assert!(node.doubt().is_some() && map.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_does_not_ask_outdates_the_values_of_its_keys_even_if_it_leaves_at_once() {
+    let network = Network::new(0);
+    let node = start("a", network.bind(([127, 2, 0, 1], 7_946).into()), None).await;
+    let map = node.watch_ownership(|_| true).into_map();
+    sleep(Duration::from_secs(20)).await;
+    for key in 0..24 {
+        map.get_or_load(&key.to_string(), || ready(Ok::<_, Infallible>(1))).await.unwrap();
+    }
+
+    // The node gets both datagrams before the map sees the member.
+    let mut socket = network.bind(([127, 2, 0, 2], 7_946).into());
+    for status in [Status::Alive, Status::Left] {
+        gossip(&mut socket, ProtocolRange { min: 2, max: 2 }, status, &node);
+    }
+    sleep(Duration::from_secs(1)).await;
+    assert!((1..24).contains(&map.len()), "{}", map.len());
 }

@@ -34,6 +34,8 @@ mod answers;
 mod peer;
 mod permit;
 mod questions;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

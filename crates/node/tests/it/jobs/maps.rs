@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use headcount::Node;
 use headcount::internal::StoreInternals;
 use headcount::ownership::Jobs;
 use headcount::store::SharedMap;
 use headcount::testing::Cluster;
+use headcount::{Node, Serving};
 use tokio::time::{Instant, sleep};
 
 use super::journal::Journal;
@@ -130,4 +130,19 @@ async fn after_a_cut_no_job_starts_with_an_entry_that_has_changed_meanwhile() {
         let values = Vec::from_iter(journal.runs().into_iter().map(|run| run.value));
         assert_eq!(values, [b"0", b"0", b"1"], "seed {seed}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_that_arrives_together_with_a_drain_starts_no_job() {
+    let (_cluster, node) = lone_worker().await;
+    let map = work_list(&node);
+    let (_jobs, journal) = spawn(&node, &map);
+    // The runner needs several turns to stop these jobs.
+    keys(300).into_iter().for_each(|key| map.put(key, "0").unwrap());
+    sleep(CALM).await;
+    // The driver then takes the drain before the runner sees the entry.
+    let put = async { map.put("last", "0").unwrap() };
+    tokio::join!(biased; node.set_serving(Serving::Draining), put).0.unwrap();
+    sleep(CALM).await;
+    assert_eq!(journal.runs().len(), 300);
 }

@@ -328,3 +328,28 @@ async fn an_outdated_entry_stays_deleted_if_the_only_peer_dies_during_the_catch_
     sleep(SETTLE).await;
     hosts.assert_all_have("q=1").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_restarts_without_its_files_during_the_check_outdates_no_entry() {
+    for pause_ms in (0..1_500).step_by(100) {
+        let mut hosts = small_hosts(&["a", "b", "c"]).await;
+        hosts.write("a", "p=1").await;
+        hosts.stop(&["c"]).await;
+        sleep(SECOND).await;
+        forget_deletions(hosts.cluster.node("a"));
+        sleep(SETTLE).await;
+
+        // So `c` checks its file with `a`.
+        hosts.cluster.delay(SECOND / 8, ["a"], ["c"]);
+        hosts.cluster.delay(SECOND / 2, ["b"], ["c"]);
+        hosts.start(&["c"]).await;
+        sleep(SECOND * pause_ms / 1_000).await;
+        hosts.stop(&["a"]).await;
+        // The new process lacks the entry, and answers before `c` has learned of the restart.
+        hosts.cluster.lose(1.0, ["a"], ["c"]);
+        hosts.cluster.cut(["a"], ["b"]);
+        hosts.cluster.add("a", |_| Node::builder("testing").name("a").keys(&hosts.key)).await;
+        sleep(SETTLE).await;
+        assert!(!hosts.path("c.maps.unused-1").exists(), "after {pause_ms} ms");
+    }
+}

@@ -70,6 +70,15 @@ impl<T: Transport> Driver<T> {
         self.open_streams(now);
     }
 
+    /// Asks the first hosts that this node meets for their members, unless a seed is sending them.
+    pub(super) fn ask_for_first_table(&mut self, now: Time) {
+        if self.presence.follow_first_table(now, &self.engine) && !self.join_attempts.awaits_table()
+        {
+            self.engine.exchange_tables_with_other_hosts(now);
+            self.carry_out_requests(now);
+        }
+    }
+
     pub(super) fn follow_address(&mut self, instant: Instant, now: Time) {
         let address = self.address_watch.check(instant, &self.engine);
         self.presence.set_has_address(!self.address_watch.is_waiting());
@@ -151,10 +160,7 @@ impl<T: Transport> Driver<T> {
             // A node that is itself a session counts, together with its agent.
             SeenMembers::Live(live.min(self.engine.independent_live_len().max(2)))
         };
-        // A seed names itself before it sends its table, and so does a peer that finds this node.
-        let lacks_table =
-            || self.join_attempts.awaits_table() || !self.engine.has_view_of_other_host();
-        self.presence.sees_members(now, seen, !self.presence.has_joined() && lacks_table());
+        self.presence.sees_members(now, seen, self.join_attempts.awaits_table());
 
         let counted = match seen {
             SeenMembers::Alone => live.min(1),

@@ -201,7 +201,7 @@ impl Spread {
 
     /// Starts a table exchange with a peer, in the way that the configuration and the size of the
     /// table suggest.
-    fn exchange_tables(&mut self, cx: &mut Context<'_>, peer: MemberId, to: SocketAddr) {
+    pub(crate) fn exchange_tables(&mut self, cx: &mut Context<'_>, peer: MemberId, to: SocketAddr) {
         match cx.config.exchange {
             Exchange::Full => self.send_table(cx, peer, to, true),
             Exchange::Auto if may_fit_datagram(cx) => self.send_table(cx, peer, to, true),

@@ -41,7 +41,8 @@ impl Purpose {
     fn sketches(self) -> &'static [(usize, usize)] {
         match self {
             Purpose::Write => &[(usize::MAX, 2_048)],
-            Purpose::Flush | Purpose::LongHandOver => &[(usize::MAX, 700)],
+            Purpose::Flush => &[(FIRST_SYMBOLS, 700), (usize::MAX, 700)],
+            Purpose::LongHandOver => &[(usize::MAX, 700)],
             Purpose::NextOwner => &[(FIRST_SYMBOLS, FIRST_SYMBOLS), (usize::MAX, 700)],
         }
     }

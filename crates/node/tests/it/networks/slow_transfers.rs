@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use headcount::ownership::Job;
+use headcount::ownership::{Job, Jobs};
 use headcount::store::{Batch, Published};
 use headcount::testing::Cluster;
 use headcount::{Node, Serving};
@@ -212,25 +212,62 @@ async fn agents_that_stop_together_hand_over_to_the_one_that_stays() {
     assert_eq!(entries(&nodes[2]), 12);
 }
 
-#[tokio::test(start_paused = true)]
-async fn the_jobs_of_a_drained_member_do_not_wait_for_writes_that_have_spread() {
-    let network = FaultyNetwork::new();
-    let nodes = network.cluster(9).await;
-    let keys = Vec::from_iter((0..40).map(|key| key.to_string()));
+const JOBS: usize = 40;
+
+fn run_jobs(nodes: &[Node]) -> Vec<Jobs> {
+    let keys = Vec::from_iter((0..JOBS).map(|key| key.to_string()));
     let work = async |job: Job| {
         job.stopping().await;
         Ok::<_, Infallible>(())
     };
-    let runners = nodes.iter().map(|node| node.watch_ownership(|_| true).spawn_jobs(&keys, work));
-    let runners = Vec::from_iter(runners);
+    nodes.iter().map(|node| node.watch_ownership(|_| true).spawn_jobs(&keys, work)).collect()
+}
+
+/// Nine nodes with jobs. The last one is behind the slow link, and all have its many entries.
+async fn workers_with_spread_writes() -> (Vec<Node>, Vec<Jobs>) {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(9).await;
+    let runners = run_jobs(&nodes);
     sleep(secs(5)).await;
     let map = nodes[8].store().map("map", None);
-    (0..3_000).for_each(|key| map.put(format!("k{key}"), "value").unwrap());
+    (0..3_000).for_each(|key| map.put(format!("k{key}"), "value").expect("within the limits"));
     sleep(secs(30)).await;
     slow_down(&network, 8);
+    (nodes, runners)
+}
 
+#[tokio::test(start_paused = true)]
+async fn the_jobs_of_a_drained_member_do_not_wait_for_writes_that_have_spread() {
+    let (nodes, runners) = workers_with_spread_writes().await;
     assert!(!runners[8].running().is_empty());
     nodes[8].set_serving(Serving::Draining).await.unwrap();
     sleep(secs(1)).await;
-    assert_eq!(runners[..8].iter().map(|jobs| jobs.running().len()).sum::<usize>(), keys.len());
+    assert_eq!(runners[..8].iter().map(|jobs| jobs.running().len()).sum::<usize>(), JOBS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_does_not_wait_for_writes_that_have_spread() {
+    let (nodes, _runners) = workers_with_spread_writes().await;
+    let began = Instant::now();
+    let leave = nodes[8].leave(secs(33)).await;
+    assert!(leave.complete && leave.writes_delivered);
+    assert!(began.elapsed() < secs(1), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_transfers_to_the_next_owners_of_keys_pause_during_a_long_hand_over() {
+    let mut times = Vec::new();
+    for workers in [0, 4] {
+        let network = FaultyNetwork::new();
+        let nodes = network.cluster(4).await;
+        let _runners = run_jobs(&nodes[..workers]);
+        sleep(secs(5)).await;
+        slow_down(&network, 3);
+        fill(&nodes[3], 10);
+        let began = Instant::now();
+        assert!(nodes[3].leave(secs(33)).await.writes_delivered);
+        times.push(began.elapsed());
+    }
+    // Their first pages are under way by then, and take a second each.
+    assert!(times[1] < times[0] + secs(3 + 1), "{times:?}");
 }

@@ -11,6 +11,8 @@
 //! 5. `handle_seed_answer` and `count_members` tell `presence/join.rs`, which decides when the join
 //!    is complete, or when this node founds a cluster instead.
 //! 6. The driver publishes the members and the readiness together.
+//!
+//! If the cluster finds this node before a seed answers, `ask_for_first_table` fetches the members.
 
 use std::net::SocketAddr;
 

@@ -37,8 +37,9 @@ impl Node {
     /// peers. A deploy that waits for it does not stop the last member that has the maps. For a load
     /// balancer, use [`takes_requests`](crate::ownership::Jobs::takes_requests).
     ///
-    /// A node that expects peers but knows no live one does not wait for their data. Once the
-    /// method has returned true, it equals `is_ready`.
+    /// A node that its cluster has found, such as a restarted sole seed, also waits for the member list,
+    /// for up to 13 s. A node that expects peers but knows no live one does not wait for their data. Once
+    /// the method has returned true, it equals `is_ready`.
     pub fn is_ready_with_data(&self) -> bool {
         // The store may begin to compare itself with the peers.
         let _runtime = self.runtime().enter();

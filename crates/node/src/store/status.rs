@@ -9,7 +9,7 @@ pub(super) struct Status {
     pub(super) is_running: bool,
     pub(super) is_ready: bool,
     pub(super) knows_other_host: bool,
-    /// Whether this node lacks the members of the first host that it has met.
+    /// Whether this node lacks the members of the cluster that it has met.
     pub(super) awaits_table: bool,
     /// See `FirstSync::is_settled`.
     pub(super) is_settled: bool,

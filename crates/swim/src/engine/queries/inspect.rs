@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use headcount_health::{Agreement, ClusterHealth, HealthLevel, PeerHeartbeat, QuorumCount};
 use headcount_heartbeat::LinkCondition;
-use headcount_state::{MemberId, Name, Reason, Record, Standing, Status, Table, Time};
+use headcount_state::{Life, MemberId, Name, Reason, Record, Standing, Status, Table, Time};
 
 use crate::config::Config;
 use crate::detector::outputs::Link;
 use crate::engine::Engine;
 use crate::lifecycle::{LifeCycle, Part, Size};
 use crate::member::{Member, Members, Observed, RESTART_GRACE};
+use crate::shared::hosts::other_hosts;
 use crate::stats::Stats;
 
 impl Engine {
@@ -66,10 +67,12 @@ impl Engine {
         self.shared.heartbeats.iter()
     }
 
-    /// Whether the latest heartbeat of a member on another host shows this node's live members.
-    pub fn has_view_of_other_host(&self) -> bool {
-        let view = self.shared.table.summary().view_id as u32;
-        self.contacts().any(|(id, heard)| heard.view == view && self.is_on_other_host(id))
+    /// The live members on other hosts, each with whether its latest heartbeat shows this node's view.
+    pub fn other_hosts_with_agreement(&self) -> impl Iterator<Item = (Life, bool)> {
+        let (table, heartbeats) = (&self.shared.table, &self.shared.heartbeats);
+        let view = table.summary().view_id as u32;
+        let agrees = move |id| heartbeats.get(id).is_some_and(|heard| heard.view == view);
+        other_hosts(table).filter_map(move |id| Some((table.live_life(id)?, agrees(id))))
     }
 
     /// How many of the peers heard within the last ten periods have the same view as this node.

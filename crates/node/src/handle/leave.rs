@@ -1,6 +1,7 @@
 //! The graceful leave of a node.
 
 use std::any::Any;
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,9 +14,7 @@ use tracing::Instrument;
 use crate::base::task::BoxedCall;
 use crate::handle::{Inner, Node};
 use crate::published::command::Command;
-#[cfg(doc)]
-use crate::store::Store;
-use crate::store::{Flushed, Holder};
+use crate::store::{Flushed, Holder, Store};
 
 /// How long a leave waits for silent peers. Half of it is for the writes, and the rest for the
 /// announcement.
@@ -315,8 +314,10 @@ impl Node {
                 }
             }
         };
+        // Also if the leave is cancelled.
+        let end = DropGuard::new(store, Store::end_hand_over);
         let _ = timeout(time, hand_over).await;
-        store.end_hand_over();
+        drop(end);
         // The transfers may have held up the confirmations.
         let time = KEYS_TIME.min(time.saturating_sub(began.elapsed()));
         Flushed { keys: flushed.keys || store.flush_keys_and_messages(time).await, ..flushed }

@@ -271,3 +271,13 @@ async fn the_transfers_to_the_next_owners_of_keys_pause_during_a_long_hand_over(
     // Their first pages are under way by then, and take a second each.
     assert!(times[1] < times[0] + secs(3 + 1), "{times:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn peers_can_download_again_after_a_leave_is_cancelled_during_the_long_hand_over() {
+    let network = FaultyNetwork::new();
+    let nodes = network.cluster(2).await;
+    slow_down(&network, 1);
+    fill(&nodes[1], 50);
+    assert!(timeout(secs(5), nodes[1].leave(secs(33))).await.is_err());
+    within(secs(60), &nodes, || entries(&nodes[0]) == 50).await;
+}

@@ -18,6 +18,9 @@ use crate::transport::meter::Meter;
 const PAGE_GROWTH: usize = 4;
 const QUICK_PAGE_TIME: Duration = Duration::from_secs(3);
 
+/// A request takes three round trips, and so at most 0.1 s to a peer that is this near.
+const NEAR_ROUND_TRIP: Duration = Duration::from_millis(30);
+
 /// A leaving node repeats failed requests until a live peer has not replied for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
@@ -37,12 +40,12 @@ pub(super) enum Purpose {
 impl Purpose {
     /// The symbols of each sketch, with the number of entries up to which a list of their digests is
     /// cheaper. The full sketch has the size of about 700 digests, but costs a round trip, and a writer's
-    /// entries are usually new to the peer.
-    fn sketches(self) -> &'static [(usize, usize)] {
+    /// entries are usually new to the peer. A flush is too brief for one more request to a distant peer.
+    fn sketches(self, is_near: bool) -> &'static [(usize, usize)] {
         match self {
             Purpose::Write => &[(usize::MAX, 2_048)],
-            Purpose::Flush => &[(FIRST_SYMBOLS, 700), (usize::MAX, 700)],
-            Purpose::LongHandOver => &[(usize::MAX, 700)],
+            Purpose::Flush if is_near => &[(FIRST_SYMBOLS, 700), (usize::MAX, 700)],
+            Purpose::Flush | Purpose::LongHandOver => &[(usize::MAX, 700)],
             Purpose::NextOwner => &[(FIRST_SYMBOLS, FIRST_SYMBOLS), (usize::MAX, 700)],
         }
     }
@@ -82,7 +85,9 @@ impl Transfer {
 
     /// `None` if the peer does not reply, or has died or left first.
     pub(super) async fn run(mut self, mut entries: HandOver) -> Option<Receipt> {
-        for &(symbols, listed_max) in self.purpose.sketches() {
+        let contact = self.replica.shared.read().samples.contact(self.receipt.peer);
+        let is_near = contact.and_then(|it| it.round_trip).is_some_and(|it| it <= NEAR_ROUND_TRIP);
+        for &(symbols, listed_max) in self.purpose.sketches(is_near) {
             if entries.unlisted_len() > listed_max {
                 let mut comparison = self.replica.lock().comparison();
                 comparison.symbols.truncate(symbols);

@@ -171,6 +171,19 @@ fn merged_clusters_take_the_older_parameters_or_in_a_tie_the_smaller() {
 }
 
 #[test]
+fn a_period_that_the_wire_has_rounded_down_wins_no_tie() {
+    let config = config().with_period(SECOND / 3);
+    let mut net = Net::converged(1, &config);
+    net.engines.clear();
+    (1..3).for_each(|started_ms| add(&mut net, &config, started_ms));
+    for (node, seed) in [(1, 0), (0, 1)] {
+        net.join(node, seed);
+        net.run(SECOND * 10);
+    }
+    assert_eq!(net.engine(0).config().period, SECOND / 3);
+}
+
+#[test]
 fn newcomers_that_meet_each_other_first_still_take_the_parameters_of_the_first_member() {
     let mut net = Net::converged(1, &config());
     net.engines.clear();

@@ -350,8 +350,8 @@ impl Node {
     }
 
     /// Whether this node is part of its cluster. A node without seeds is ready at once. A node with
-    /// seeds is ready once it has joined through a seed, or another member has joined through this
-    /// node.
+    /// seeds is ready once it has joined through a seed. If another member reaches this node first, it is
+    /// ready once it has that member's list, or after 13 s.
     ///
     /// A node is not ready if it is leaving, has stopped, has been evicted, or has lost a name
     /// conflict to another process.

@@ -36,11 +36,12 @@ pub(super) struct FirstTable {
 }
 
 impl FirstTable {
+    /// Begins the wait again if this member is the first older host.
     pub(super) fn meet(&mut self, member: &Member, engine: &Engine) {
         if !self.has_met_older_host
             && member.is_live()
             && !member.is_session()
-            && is_older(member.life(), own_life(engine))
+            && is_older(member.life(), engine.table().own_life())
         {
             (self.has_met_older_host, self.phase) = (true, Phase::NotBegun);
         }
@@ -74,14 +75,11 @@ impl FirstTable {
     }
 }
 
-fn own_life(engine: &Engine) -> Life {
-    engine.table().own_attributes().version.life
-}
-
 /// Whether a host has this node's view. It must be an older host, if one is live.
 fn has_table(engine: &Engine) -> bool {
-    let own = own_life(engine);
+    let own = engine.table().own_life();
     let hosts = engine.other_hosts_with_agreement();
+    // The maximum prefers an older host, and among equals one that agrees.
     hosts
         .map(|(life, agrees)| (is_older(life, own), agrees))
         .max()

@@ -13,6 +13,7 @@
 //!    reply is not a release, or two members that swap keys would wait for each other.
 //! 4. A peer *releases* the asker once it has no entry on which the asker outranks it, whoever owns that
 //!    key now, and the asker has its writes to shared maps. A peer that does not serve must have no entry.
+//!    The transfer of those writes gets at most D.
 //! 5. The owner pulls values in pages. It keeps a page only if it still owns all its keys, and says so in
 //!    its next question. The giver hides the page meanwhile.
 //! 6. A value that has arrived is usable at once. A key without one waits for the releases of the round,
